@@ -28,6 +28,8 @@ public struct BinlogEventType: RawRepresentable, Hashable, Sendable, CustomStrin
     public static let gtidList = BinlogEventType(rawValue: 163)
     public static let startEncryption = BinlogEventType(rawValue: 164)
     public static let queryCompressed = BinlogEventType(rawValue: 165)
+    /// From 12.3 on: a part of an event with rows that is longer than `binlog_row_event_fragment_threshold`.
+    public static let partialRows = BinlogEventType(rawValue: 172)
 
     public var description: String { "binlog event type \(rawValue)" }
 

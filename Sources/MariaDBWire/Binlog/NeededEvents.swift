@@ -26,6 +26,7 @@ public enum NeededEvents {
     /// - Parameter tables: those of which the follower cannot take any rows.
     public static func of(_ events: ByteBuffer, without tables: Set<TableName> = []) -> ByteBuffer? {
         var privateIDs: Set<UInt64> = []
+        var tableIDs = TableIDs()
         var kept = ByteBuffer()
         var (changes, statements) = (0, 0)
         var isRolledBack = false
@@ -52,7 +53,7 @@ public enum NeededEvents {
             {
                 return empty(like: events, endingAt: header)
             }
-            if header.type == .tableMap || header.type.hasRows, let id = TableMapEvent.id(in: event) {
+            if let id = tableIDs.next(header.type, event) {
                 if header.type == .tableMap, let map = TableMapEvent(event), isPrivate(map.table, or: tables) {
                     privateIDs.insert(id)
                 }

@@ -31,6 +31,28 @@ extension BinlogEventType {
     var hasRows: Bool { (23...25).contains(rawValue) || (30...32).contains(rawValue) || (166...171).contains(rawValue) }
 }
 
+/// Tells which table the events of a transaction are about, one after the other.
+struct TableIDs {
+    /// Of the large event whose parts are being read.
+    private var parted: UInt64?
+
+    /// Nil for events that are neither maps nor rows.
+    mutating func next(_ type: BinlogEventType, _ event: ByteBuffer) -> UInt64? {
+        guard type == .partialRows else {
+            return type == .tableMap || type.hasRows ? TableMapEvent.id(in: event) : nil
+        }
+        // How many parts there are (4 bytes), this one's number (4), and flags. The first goes on with a size (8) and the large event.
+        var rest = event
+        if rest.readSlice(length: BinlogEventHeader.bytes + 4) != nil,
+            let (number, flags) = rest.readMultipleIntegers(endianness: .little, as: (UInt32, UInt8).self), number == 1,
+            rest.readSlice(length: flags & 1 == 0 ? 0 : 8) != nil
+        {
+            parted = TableMapEvent.id(in: rest)
+        }
+        return parted
+    }
+}
+
 /// The rows that a transaction has written to some of its tables.
 public enum RowsOfTables {
     /// - Returns: the maps and the rows, and whose they are; nil when there are none.
@@ -39,6 +61,7 @@ public enum RowsOfTables {
     )? {
         var (rest, kept) = (events, ByteBuffer())
         var (ids, found) = (Set<UInt64>(), Set<TableName>())
+        var tableIDs = TableIDs()
         while let header = BinlogEventHeader(rest, at: rest.readerIndex), header.length >= BinlogEventHeader.bytes,
             let event = rest.readSlice(length: Int(header.length))
         {
@@ -46,7 +69,7 @@ public enum RowsOfTables {
                 ids.insert(map.id)
                 found.insert(map.table)
                 kept.writeImmutableBuffer(event)
-            } else if header.type.hasRows, let id = TableMapEvent.id(in: event), ids.contains(id) {
+            } else if let id = tableIDs.next(header.type, event), ids.contains(id) {
                 kept.writeImmutableBuffer(event)
             }
         }

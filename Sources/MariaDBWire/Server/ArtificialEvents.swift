@@ -28,19 +28,6 @@ struct ArtificialEvents {
         }
     }
 
-    /// Takes the place of the sender's own: the same bytes with our server id, no position and no creation time.
-    /// Nil when `event` is not a FORMAT_DESCRIPTION event with CRC32 checksums.
-    func formatDescription(like event: ByteBuffer) -> ByteBuffer? {
-        let bodyBytes = event.readableBytes - BinlogEventHeader.bytes - BinlogEventHeader.checksumBytes
-        guard let header = BinlogEventHeader(event, at: event.readerIndex), header.type == .formatDescription,
-            Int(header.length) == event.readableBytes, bodyBytes >= FormatDescription.bodyBytesMin,
-            var body = event.getSlice(at: event.readerIndex + BinlogEventHeader.bytes, length: bodyBytes),
-            FormatDescription(body: body)?.checksum == .crc32
-        else { return nil }
-        body.setInteger(UInt32(0), at: body.readerIndex + 52, endianness: .little)
-        return self.event(.formatDescription, flags: 0) { $0.writeImmutableBuffer(body) }
-    }
-
     /// An empty list is enough.
     func gtidList() -> ByteBuffer {
         event(.gtidList, flags: BinlogEventHeader.artificialFlag) { $0.writeInteger(UInt32(0), endianness: .little) }
@@ -72,13 +59,14 @@ struct ArtificialEvents {
         return event
     }
 
-    /// The post-header length of every event type, from 1 to 171, as MariaDB 10.11 writes them; most have none.
+    /// The post-header length of every event type, from 1 to 172; most have none. A replica refuses types that are
+    /// missing here, and overlooks those that it does not know.
     private static let postHeaderBytes: [UInt8] = {
         let some: [Int: UInt8] = [
-            1: 56, 2: 13, 4: 8, 6: 18, 8: 4, 9: 4, 10: 4, 11: 4, 12: 18, 15: 228, 17: 4, 18: 26, 19: 8, 23: 8, 24: 8,
+            1: 56, 2: 13, 4: 8, 6: 18, 8: 4, 9: 4, 10: 4, 11: 4, 12: 18, 15: 229, 17: 4, 18: 26, 19: 8, 23: 8, 24: 8,
             25: 8, 26: 2, 30: 10, 31: 10, 32: 10, 39: 10, 40: 10, 41: 10, 161: 4, 162: 19, 163: 4, 165: 13, 166: 8,
-            167: 8, 168: 8, 169: 10, 170: 10, 171: 10,
+            167: 8, 168: 8, 169: 10, 170: 10, 171: 10, 172: 9,
         ]
-        return (1...171).map { some[$0] ?? 0 }
+        return (1...172).map { some[$0] ?? 0 }
     }()
 }

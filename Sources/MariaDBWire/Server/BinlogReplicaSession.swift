@@ -52,10 +52,9 @@ public final class BinlogReplicaSession: @unchecked Sendable {  // all state is 
     }
 
     /// What every stream begins with.
-    func begin(formatDescription: ByteBuffer?) {
+    func begin() {
         packetizer.writeArtificial(artificial.rotate(file: Self.file, position: 4), to: &pending)
-        let format = formatDescription.flatMap(artificial.formatDescription(like:)) ?? artificial.formatDescription()
-        packetizer.writeArtificial(format, to: &pending)
+        packetizer.writeArtificial(artificial.formatDescription(), to: &pending)
         packetizer.writeArtificial(artificial.gtidList(), to: &pending)
         flush()
         scheduleHeartbeat()

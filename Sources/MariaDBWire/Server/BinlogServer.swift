@@ -61,9 +61,6 @@ public final class BinlogServer: @unchecked Sendable {  // all state is confined
 
     public let configuration: Configuration
     public let eventLoop: any EventLoop
-    /// The FORMAT_DESCRIPTION event of the server whose events are sent, for replicas of another version than this
-    /// code was written for; nil serves MariaDB 10.11's. For sessions that open later.
-    public var formatDescription: ByteBuffer?
     /// What replicas log in with now. Those that have logged in stay; see ``disconnectAll()``.
     public var credentials: Credentials
     weak var delegate: (any BinlogServerDelegate)?

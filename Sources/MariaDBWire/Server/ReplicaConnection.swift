@@ -132,7 +132,7 @@ final class ReplicaConnection: ChannelInboundHandler {
             let session = BinlogReplicaSession(
                 request, connectionID: connectionID, channel: channel, configuration: server.configuration)
             state = .streaming(session)
-            session.begin(formatDescription: server.formatDescription)
+            session.begin()
             server.delegate?.binlogServer(
                 server, opened: session, at: session.position, replicaServerID: session.replicaServerID)
         case .quit: close()

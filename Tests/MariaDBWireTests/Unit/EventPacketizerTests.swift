@@ -101,10 +101,8 @@ import Testing
             let sum = EventChecksum.of(event.getSlice(at: 0, length: event.readableBytes - 4)!)
             #expect(event.getInteger(at: event.writerIndex - 4, endianness: .little) == sum)
         }
-        // 19 + 57 + 171 types + algorithm + checksum, as MariaDB 10.11 writes it.
-        #expect(events[1].readableBytes == 252)
-        let like = try #require(Make.artificial.formatDescription(like: events[1]))
-        #expect(like == events[1])
-        #expect(Make.artificial.formatDescription(like: events[0]) == nil)
+        // 19 + 57 + 172 types + algorithm + checksum. The last type is a part of a large event with rows.
+        #expect(events[1].readableBytes == 253)
+        #expect(events[1].getInteger(at: 19 + 57 + 171) == UInt8(9))
     }
 }

@@ -117,7 +117,7 @@ import Testing
                 do throws(WireError) { try packetizer.write(piece, to: &out) } catch { break }
             }
             #expect(out.readableBytes <= bytes.count * 2 + 64)
-            _ = EventFactory.artificial.formatDescription(like: ByteBuffer(bytes: bytes))
+            _ = FormatDescription(body: ByteBuffer(bytes: bytes))
         }
     }
 

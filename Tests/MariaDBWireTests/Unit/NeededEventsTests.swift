@@ -58,6 +58,31 @@ import Testing
         #expect(types(rest) == [162, 19, 25, 16])
     }
 
+    @Test func rowsInSeveralPartsGoWithTheirMap() throws {
+        var (rest, events) = (transaction([("shop", "carts"), ("shop", "orders")]), ByteBuffer())
+        while let header = BinlogEventHeader(rest, at: rest.readerIndex),
+            let event = rest.readSlice(length: Int(header.length))
+        {
+            guard header.type.hasRows else {
+                events.writeImmutableBuffer(event)
+                continue
+            }
+            events.writeImmutableBuffer(
+                EventFactory.event(172) { body in
+                    body.writeMultipleIntegers(UInt32(2), UInt32(1), UInt8(1), UInt64(2_000), endianness: .little)
+                    body.writeImmutableBuffer(event)
+                })
+            events.writeImmutableBuffer(
+                EventFactory.event(172) {
+                    $0.writeMultipleIntegers(UInt32(2), UInt32(2), UInt8(0), endianness: .little)
+                })
+        }
+        #expect(NeededEvents.of(events) == nil)
+        let carts: Set = [TableName(schema: "shop", name: "carts")]
+        #expect(types(try #require(NeededEvents.of(events, without: carts))) == [162, 19, 172, 172, 16])
+        #expect(types(try #require(RowsOfTables.of(carts, in: events)).events) == [19, 172, 172])
+    }
+
     /// MEMORY tables are empty after a restart.
     @Test func rowsThatTheServerHasLostAreLeftOut() throws {
         let events = transaction([("shop", "carts"), ("shop", "orders")])
