@@ -1,5 +1,6 @@
 import ClusterCore
 import Keeper
+import Probes
 import Testing
 
 /// Whose database may be replaced, and by a copy of whose. (I14)
@@ -50,6 +51,17 @@ import Testing
             failures.stopped(at: position, reason)
             #expect(failures.isAboutRows == isAboutRows)
         }
+    }
+
+    @Test func anOlderSeriesIsToldToUpgradeInsteadOfCopyingForEver() {
+        var leader = RebuildPolicy.Database(id: "db1", number: NodeNumber(1), isGood: true, isRebuilding: false)
+        var old = RebuildPolicy.Database(
+            id: "db2", number: NodeNumber(2), isGood: false, isRebuilding: false, stoppedAt: "0-1-7")
+        (leader.running, old.installed) = (ServerVersion.Series(11, 8), ServerVersion.Series(10, 11))
+        let advice = "db2 has MariaDB 10.11, which cannot use a copy of 11.8. Install 11.8 there first"
+        #expect(RebuildPolicy.decide(old.number, isWanted: false, [leader, old]) == .ask(reason: advice))
+        old.installed = leader.running
+        #expect(RebuildPolicy.decide(old.number, isWanted: false, [leader, old]) == .yes)
     }
 
     @Test func aNearFollowerIsCopiedBeforeAFarOneAndTheLeaderLast() {

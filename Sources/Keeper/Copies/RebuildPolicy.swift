@@ -1,4 +1,5 @@
 import ClusterCore
+import Probes
 
 /// Decides, at the leader, whether a member's database may be replaced by a copy now: one at a time, and only while another good
 /// copy exists. (I14)
@@ -12,6 +13,8 @@ package struct RebuildPolicy {
         package var isRebuilding: Bool
         /// The transaction at which replication stopped for good.
         package var stoppedAt: String?
+        /// Of the server that runs there, and of the one that would start on a copy.
+        package var running, installed: ServerVersion.Series?
 
         package init(id: String, number: NodeNumber, isGood: Bool, isRebuilding: Bool, stoppedAt: String? = nil) {
             self.id = id
@@ -37,6 +40,16 @@ package struct RebuildPolicy {
         }
         guard others.contains(where: \.isGood) else {
             return .later(reason: "no other member has a database that could be copied")
+        }
+        // As after a TIMESTAMP beyond 2038, which only the newer one can store.
+        if !isWanted, let own = databases.first(where: { $0.number == asking }), let installed = own.installed,
+            let oldest = others.filter({ $0.isGood && $0.stoppedAt == nil }).map({ $0.running ?? installed }).min(),
+            oldest > installed
+        {
+            return .ask(
+                reason:
+                    "\(own.id) has MariaDB \(installed), which cannot use a copy of \(oldest). Install \(oldest) there first"
+            )
         }
         if !isWanted, let stop = databases.first(where: { $0.number == asking })?.stoppedAt,
             let other = others.first(where: { $0.stoppedAt == stop })

@@ -4,6 +4,7 @@ import Keeper
 import Logging
 import MariaDBWire
 import NIOCore
+import Probes
 import ReplicatedLog
 import WANLink
 
@@ -165,16 +166,15 @@ extension Node {
     /// Of all members, as this one knows them.
     var databases: [RebuildPolicy.Database] {
         consensus.raft.membership.members.filter(\.role.hasDatabase).map { member in
-            if member.number == identity.number {
-                let isPrimary = if case .primary? = driver?.role.state { true } else { false }
-                return RebuildPolicy.Database(
-                    id: member.id, number: member.number, isGood: isPrimary, isRebuilding: false)
-            }
-            let report = recentReport(of: member.number)
-            return RebuildPolicy.Database(
-                id: member.id, number: member.number, isGood: report?.database == "replica",
-                isRebuilding: report?.database == "rebuilding" || rebuild.grants[member.number] != nil,
-                stoppedAt: report?.stoppedAt)
+            let isOwn = member.number == identity.number
+            let report = isOwn ? ownReport : recentReport(of: member.number)
+            var database = RebuildPolicy.Database(
+                id: member.id, number: member.number, isGood: report?.database == (isOwn ? "primary" : "replica"),
+                isRebuilding: !isOwn && (report?.database == "rebuilding" || rebuild.grants[member.number] != nil),
+                stoppedAt: isOwn ? nil : report?.stoppedAt)
+            database.running = report?.software?.mariadb.flatMap { ServerVersion($0)?.series }
+            database.installed = report?.software?.installed.flatMap { ServerVersion($0)?.series }
+            return database
         }
     }
 
