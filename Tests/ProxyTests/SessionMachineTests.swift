@@ -300,6 +300,19 @@ private let lost = BackendEnd.lost("the server closed the connection")
         #expect(session.machine.lost(.leader, lost) == .wait)
     }
 
+    @Test("What a driver sets with the tracking outlives the leader", arguments: [true, false])
+    func askedAfterTracking(handsOver: Bool) throws {
+        var session = DrivenSession(hasReplica: false)
+        #expect(try session.run("SET session_track_schema=1, sql_mode='ANSI_QUOTES'") == .leader)
+        if handsOver {
+            session.machine.servers.leaderEpoch = nil
+            #expect(session.settle(session.machine.serversChanged(offersReplica: false)) == .wait)
+        } else {
+            #expect(try session.run("SELECT v FROM kv") == .leader)
+        }
+        #expect(session.machine.lost(.leader, lost) == .wait)
+    }
+
     @Test("A statement that uses what was lost ends the session; others go on")
     func lostVariables() throws {
         var session = DrivenSession()

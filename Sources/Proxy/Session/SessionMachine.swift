@@ -198,6 +198,7 @@ struct SessionMachine {
     private mutating func prepare(_ place: Place, _ request: ClientCommand) -> Action {
         guard self[place]?.step == nil else { return .wait }
         if place == .replica, replica?.isInTransaction == false, let action = askLeader() { return action }
+        if place == .leader, leader?.untold.isDue == true, let action = askLeader() { return action }
         // First, because the schema or a table can be as new as the rows.
         if place == .replica, let action = awaitPosition(request) { return action }
         let step: SessionStep? =
@@ -275,6 +276,7 @@ struct SessionMachine {
             self[place]?.settings.tracking = .nobody
         case .readVariables:
             leader?.untold.variables = []
+            leader?.untold.isDue = false
             leader?.untold.mayHaveMore = false
             switch answer {
             case .changes(let changes): take(changes)
@@ -306,6 +308,8 @@ struct SessionMachine {
             isTiedToLeader = true
             replica = nil
         }
+        // A leader that hands over may have more than one question to answer.
+        if current == nil, place == .leader, let action = askLeader() { return action }
         return next()
     }
 
