@@ -1,19 +1,21 @@
 #!/usr/bin/env bash
 # Measurements, as ratios within one run, in release mode.
-#   scripts/bench.sh commit   [--json] [--seconds S] [--rounds N] [--threads 1,16,64]
+#   scripts/bench.sh commit   [--json] [--seconds S] [--rounds N] [--threads 1,16,64] [--beside PROGRAM | --beside-encrypted]
 #   scripts/bench.sh failover [--json] [--runs N] [--quick] [--fault NAME]
 #   scripts/bench.sh wan      [--json] [--quick] [--backlog-mb N] [--workloads a,b] [--lines 20/0,100/0.1] [--contenders a,b]
 #                             over an emulated line, beside MariaDB's own replication; needs root. --help says the rest
 #   scripts/bench.sh proxy    [--json] [--seconds S] [--rounds N] [--threads 1,16,64] [--works a,b] [--idle N] [--tunnel]
 #   scripts/bench.sh bridge   [--json] [--seconds S] [--rounds N] [--threads N] [--round-trip MS] [--moves N] [--switchovers N]
 #   scripts/bench.sh copy     [--json] [--gigabytes N] [--clients N]
+#   scripts/bench.sh site-copy [--json] [--gigabytes N] [--nodes N] [--megabits N] [--cuts N]
+#   scripts/bench.sh restore  [--json] [--gigabytes N] [--nodes N]
 set -euo pipefail
 # shellcheck source=scripts/lib/setup.sh
 . "$(dirname "$0")/lib/setup.sh"
 
 case "${1:-}" in
-commit | copy | failover | proxy | wan | bridge) bench=bench-$1 ;;
-*) die "which measurement: scripts/bench.sh commit | copy | failover | proxy | wan | bridge" ;;
+commit | copy | failover | proxy | wan | bridge | site-copy | restore) bench=bench-$1 ;;
+*) die "which measurement: scripts/bench.sh commit | copy | failover | proxy | wan | bridge | site-copy | restore" ;;
 esac
 [ "$1" != proxy ] || need_packages haproxy >&2
 shift

@@ -1,6 +1,8 @@
 #!/usr/bin/env bash
 # Faults at random on a cluster under load; nothing acknowledged may be missing, nothing refused may be there.
-#   scripts/chaos.sh [bridge] [--faults N] [--seed S] [--acts] [--json] [--only a,b] [--through-proxy [--pool N]] [--tls] [--no-build]
+#   scripts/chaos.sh [bridge | backup] [--faults N] [--seed S] [--acts] [--json] [--only a,b] [--through-proxy [--pool N]] [--tls] [--no-build]
+#   bridge            two Galera clusters and the bridge between them
+#   backup            backups to MinIO, and restores to random moments
 #   --mariadb 11.8    servers of that release
 #   --mixed 11.8      servers of that release beside this machine's
 set -euo pipefail
@@ -10,11 +12,8 @@ set -euo pipefail
 arguments=()
 wants_build=yes
 what=chaos
-if [ "${1:-}" = bridge ]; then
-    # Two Galera clusters and the bridge between them.
-    what=chaos-bridge
-    shift
-fi
+case "${1:-}" in bridge | backup) what=chaos-$1; shift ;; esac
+[ "$what" != chaos-backup ] || need_minio || die "this needs MinIO: install micromamba, or set WOLFSCALE_MINIO to the program"
 series=
 run=()
 while [ $# -gt 0 ]; do

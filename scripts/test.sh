@@ -18,6 +18,7 @@ need_build_packages
 need_server_packages
 need_packages mariadb-backup galera-4 socat sysbench iproute2 nftables shellcheck openssl faketime
 need_client_drivers
+need_nginx || say "nginx could not be fetched; its test is passed over"
 
 say "style"
 swift format lint --strict --recursive --parallel Package.swift Sources Tests
@@ -40,6 +41,7 @@ if [ -n "$series" ]; then
     say "an upgrade from this machine's MariaDB to $series"
     WOLFSCALE_LAB_NEXT=$tree_programs with_tree env -C "$root" "$(bin_path)/wolfscalePackageTests.xctest" \
         --testing-library swift-testing --no-parallel --filter UpgradeTests
+    for sites in ab b; do topologies/galera-bridge/follow-readme.sh "$series" $sites; done
     scripts/chaos.sh --no-build --mariadb "$series" --faults 30
     exit
 fi
@@ -61,6 +63,12 @@ say "faults under load"
 "$root/scripts/chaos.sh" --no-build --faults 17 --seed "${WOLFSCALE_CHAOS_SEED:-20261123}"
 say "faults, and what administrators do"
 "$root/scripts/chaos.sh" --no-build --acts --faults 16 --seed "${WOLFSCALE_CHAOS_SEED:-20261123}"
+if need_minio; then
+    say "faults while backups go to MinIO"
+    "$root/scripts/chaos.sh" backup --no-build --faults 4 --seed "${WOLFSCALE_CHAOS_SEED:-20261123}"
+else
+    say "skipped: backups to MinIO; installing it needs micromamba"
+fi
 say "the quickstart"
 "$root/scripts/quickstart.sh"
 say "the topologies"

@@ -15,24 +15,32 @@ struct BridgeChaos: ParsableCommand {
     @Option(help: "Microseconds that a client rests after a write, so that the other site can keep up.")
     var rest: UInt32 = 10_000
     @Option(help: "Only these faults, separated by commas.") var only: String?
+    @Option(help: "Ends after so many minutes, if faults are left then.") var minutes: Double?
+    @Flag(help: "Clients use the proxies of both sites.") var throughProxy = false
     @Flag(help: "One JSON object a line.") var json = false
     @Flag(help: "Leave the folder of the run.") var keep = false
 
     func run() throws {
         progress("seed \(seed)")
-        let lab = try BridgeLab(name: "chaos-bridge", nodes: nodes, wan: Line(delay: .milliseconds(10)))
+        let lab = try BridgeLab(
+            name: "chaos-bridge", nodes: nodes,
+            settings: ["proxy": ["enabled = \(throughProxy)", "tunnel = \(throughProxy)"]],
+            wan: Line(delay: .milliseconds(10)))
         progress("folder \(lab.folder)")
         var failed = true
         defer { lab.remove(keep: keep || failed) }
         try lab.start()
         try BridgeWorkload.prepare(lab.a)
         var injector = BridgeFaultInjector(lab: lab, seed: seed)
-        let workload = BridgeWorkload(lab: lab, clients: clients, restMicroseconds: rest)
+        let workload = BridgeWorkload(lab: lab, clients: clients, restMicroseconds: rest, throughProxies: throughProxy)
         workload.start()
         let truth = BridgeTruth(lab: lab, workload: workload)
         truth.start()
         let plan = try wanted() ?? injector.plan(faults)
-        for (index, fault) in plan.enumerated() {
+        let end = Workload.now + (minutes ?? .infinity) * 60
+        var done = 0
+        for (index, fault) in plan.enumerated() where Workload.now < end {
+            done += 1
             let mark = Workload.now
             let before = workload.acknowledgedCount
             do {
@@ -69,12 +77,12 @@ struct BridgeChaos: ParsableCommand {
         failed = false
         if json {
             try printJSON([
-                "summary": true, "seed": seed, "faults": plan.count, "acknowledged": workload.acknowledgedCount,
+                "summary": true, "seed": seed, "faults": done, "acknowledged": workload.acknowledgedCount,
                 "rows": rows, "lost": 0, "differences": 0,
             ])
         } else {
             printLine(
-                "\(plan.count) faults, seed \(seed): acknowledged \(workload.acknowledgedCount), lost 0; \(rows) rows equal on "
+                "\(done) faults, seed \(seed): acknowledged \(workload.acknowledgedCount), lost 0; \(rows) rows equal on "
                     + "\(lab.clusters.flatMap(\.nodes).count) nodes")
         }
     }

@@ -20,6 +20,8 @@ struct Chaos: ParsableCommand {
     @Flag(help: "Clients use the proxies of all nodes, and read what they wrote.") var throughProxy = false
     @Option(help: "proxy.pool of the proxies, with --through-proxy.") var pool = 0
     @Flag(help: "Two more clients change accounts, grants, routines and tables.") var definitions = false
+    @Flag(help: "A planned switchover follows each fault.") var switchovers = false
+    @Option(help: "Microseconds that a client rests after a write.") var rest: UInt32 = 0
     @Flag(help: "One JSON object a line.") var json = false
     @Flag(help: "Leave the folder of the run.") var keep = false
 
@@ -59,10 +61,11 @@ struct Chaos: ParsableCommand {
             plan = (0..<faults).map { wanted[$0 % wanted.count] }
         }
         let workload = Workload(
-            cluster: cluster, clients: clients, route: throughProxy ? .proxies : acts ? .primary : .databases)
+            cluster: cluster, clients: clients, route: throughProxy ? .proxies : acts ? .primary : .databases,
+            restMicroseconds: rest)
         workload.start()
         let definitionLoad = definitions ? DefinitionLoad(cluster: cluster, throughProxy: throughProxy) : nil
-        definitionLoad?.start(clients: 2)
+        definitionLoad?.start(clients: 2, restMicroseconds: rest)
         var totals = Workload.Verdict()
         for (index, fault) in plan.enumerated() {
             let mark = Workload.now
@@ -78,6 +81,7 @@ struct Chaos: ParsableCommand {
                 } else {
                     try injector.inflict(fault)
                 }
+                if switchovers { try injector.inflict(.switchover) }
                 let resumed = workload.acknowledgedCount
                 try Lab.eventually("writes go on after \(name)") {
                     workload.acknowledgedCount > resumed + 20

@@ -16,6 +16,8 @@ struct CommitBenchmark: ParsableCommand {
     @Option(help: "Seconds of each run.") var seconds = 10
     @Option(help: "Runs of each; the median counts.") var rounds = 3
     @Option(help: "Client threads, separated by commas.") var threads = "1,16,64"
+    @Option(help: "Compares with a cluster of this other wolfscale program instead.") var beside: String?
+    @Flag(help: "Compares with a cluster that encrypts its log instead.") var besideEncrypted = false
     @Flag(help: "One JSON object a line.") var json = false
 
     func run() throws {
@@ -23,6 +25,7 @@ struct CommitBenchmark: ParsableCommand {
         defer { cluster.remove() }
         progress("starting three agents with their databases")
         try cluster.start(3)
+        if beside != nil || besideEncrypted { return try compare(cluster) }
         let leader = try cluster.leader()
         var natives: [NativeReplication] = []
         defer { for native in natives { native.remove() } }
@@ -55,6 +58,33 @@ struct CommitBenchmark: ParsableCommand {
             try report(Figures(count, runs), cpuPer1000: cpu * 1_000 / Double(transactions), cluster)
         }
         try cluster.requireEqual()
+    }
+
+    private func compare(_ cluster: LabCluster) throws {
+        let key = cluster.folder + "/key"
+        try String(repeating: "0123456789abcdef", count: 4).write(toFile: key, atomically: true, encoding: .utf8)
+        let other = try LabCluster(
+            name: "bench-other", settings: besideEncrypted ? ["node": ["encryption_key_file = \"\(key)\""]] : [:])
+        defer { other.remove() }
+        for _ in 1...3 { try other.addNode().agent = beside ?? Lab.agent }
+        try other.start(3)
+        let contenders = try [cluster, other].map { cluster in
+            Contender(port: try cluster.leader().databasePort) { try cluster.waitUntilApplied(within: .seconds(300)) }
+        }
+        for contender in contenders { try contender.bench.prepare() }
+        for count in threads.split(separator: ",").compactMap({ Int($0) }) {
+            let before = [cluster, other].map(usage)
+            let runs = try (1...rounds).map { _ in try contenders.map { try $0.run(threads: count, seconds: seconds) } }
+            let cpu = [cluster, other].enumerated().map { index, cluster in
+                (usage(cluster) - before[index]) * 1_000 / Double(runs.reduce(0) { $0 + $1[index].result.transactions })
+            }
+            let figures = Figures(count, runs)
+            try printFigures(
+                [
+                    ("threads", Double(count)), ("tps", figures.perSecond(0)), ("other_tps", figures.perSecond(1)),
+                    ("ratio_other", figures.ratio(to: 1)), ("cpu_s_per_1000", cpu[0]), ("other_cpu_s_per_1000", cpu[1]),
+                ], json: json)
+        }
     }
 
     /// One that takes sysbench's writes, and how to see that all its replicas have them.

@@ -17,8 +17,6 @@ struct CopyBenchmark: ParsableCommand {
     @Option(help: "How many clients write meanwhile.") var clients = 4
     @Flag(help: "One JSON object a line.") var json = false
 
-    private static let rowBytes = 10_000
-
     func run() throws {
         // The smallest log there is, so that it is purged while the data comes in.
         let cluster = try LabCluster(
@@ -26,7 +24,7 @@ struct CopyBenchmark: ParsableCommand {
         defer { cluster.remove() }
         try cluster.start(2)
         let leader = try cluster.leader()
-        try fill(leader)
+        try BigTable.fill(leader.client(readTimeout: .seconds(600)), gigabytes: gigabytes)
         try cluster.waitUntilApplied(within: .seconds(1_800))
         try Lab.eventually("the log no longer begins at the beginning", within: .seconds(300)) {
             let answer = try leader.http("GET", "/status")
@@ -58,25 +56,7 @@ struct CopyBenchmark: ParsableCommand {
             ("commit_p999_ms", ours.p999Milliseconds),
             ("quiet_commit_max_ms", quiet.maxMilliseconds), ("by_hand_commit_max_ms", byHand.maxMilliseconds),
         ]
-        if json { return try printJSON(Dictionary(uniqueKeysWithValues: figures.map { ($0, $1.rounded(2)) })) }
-        for (name, value) in figures { printLine("\(name) \(value.rounded(2))") }
-    }
-
-    /// Half of it can be compressed.
-    private func fill(_ leader: LabNode) throws {
-        let client = try leader.client(readTimeout: .seconds(600))
-        try client.query("CREATE TABLE big (id INT PRIMARY KEY, v MEDIUMBLOB)")
-        let rows = Int(gigabytes * 1_000_000_000) / Self.rowBytes
-        let step = 5_000
-        let random = Array(repeating: "RANDOM_BYTES(1000)", count: Self.rowBytes / 2_000).joined(separator: ", ")
-        for first in stride(from: 1, through: rows, by: step) {
-            try client.query(
-                """
-                INSERT INTO big SELECT seq, CONCAT(\(random), REPEAT('x', \(Self.rowBytes / 2))) \
-                FROM seq_\(first)_to_\(min(rows, first + step - 1))
-                """)
-            if first / step % 20 == 0 { progress("\(first * Self.rowBytes / 1_000_000) MB") }
-        }
+        try printFigures(figures, json: json)
     }
 
     private func copyByHand(_ donor: LabNode, to folder: String) throws {

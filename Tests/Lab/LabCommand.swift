@@ -9,6 +9,7 @@ struct LabCommand: ParsableCommand {
         subcommands: [
             Chaos.self, CommitBenchmark.self, FailoverBenchmark.self, ProxyBenchmark.self, WANBenchmark.self,
             WANCommand.self, BridgeChaos.self, BridgeLocal.self, BridgeBenchmark.self, CopyBenchmark.self,
+            BackupChaos.self, SiteCopyBenchmark.self, RestoreBenchmark.self,
         ])
 }
 
@@ -16,6 +17,11 @@ struct LabCommand: ParsableCommand {
 func printJSON(_ object: [String: Any]) throws {
     let data = try JSONSerialization.data(withJSONObject: object, options: [.sortedKeys])
     printLine(String(decoding: data, as: UTF8.self))
+}
+
+func printFigures(_ figures: [(name: String, value: Double)], json: Bool) throws {
+    if json { return try printJSON(Dictionary(uniqueKeysWithValues: figures.map { ($0, $1.rounded(2)) })) }
+    for (name, value) in figures { printLine("\(name) \(value.rounded(2))") }
 }
 
 /// Without a buffer, so that whoever reads along sees it at once.

@@ -67,6 +67,68 @@ extension LabTests {
             }
         }
 
+        /// `WOLFSCALE_LAB_PREVIOUS` is the program of an earlier release.
+        @Test func agentsOfAnEarlierReleaseAreReplacedWhileWritesGoOn() throws {
+            guard let previous = ProcessInfo.processInfo.environment["WOLFSCALE_LAB_PREVIOUS"] else {
+                return print("skipped: WOLFSCALE_LAB_PREVIOUS names no earlier release")
+            }
+            try LabTests.withCluster("upgrade-agents", nodes: 0, settings: LabCluster.patientProxied) { cluster in
+                let store = cluster.folder + "/store"
+                try FileManager.default.createDirectory(atPath: store, withIntermediateDirectories: true)
+                let backup = ["backup": ["destination = \"\(store)\"", "log_interval_seconds = 1"]]
+                for _ in 1...3 { try cluster.addNode(more: backup).agent = previous }
+                try cluster.start(3)
+                try Workload.prepare(cluster)
+                try cluster.leader().client().query("CREATE TABLE calls (id BIGINT PRIMARY KEY, v INT)")
+                try cluster.command(cluster.leader(), ["backup", "now"])
+                let made = try cluster.command(
+                    cluster.leader(), ["token", "create", "--role", "write", "--name", "old"])
+                let token = try #require(made.split(separator: "\n").first { $0.hasPrefix("wolfscale_") })
+                let workload = Workload(cluster: cluster, clients: 3, route: .proxies, restMicroseconds: 5_000)
+                workload.start()
+                defer { workload.stop() }
+                for node in cluster.nodes.reversed() {
+                    node.endAgent()
+                    node.agent = Lab.agent
+                    try node.start(.again)
+                    // Old members pass requests on to a new leader, and new ones to an old leader.
+                    for leader in [node, cluster.nodes[0]] {
+                        try cluster.switchOver(to: leader)
+                        try cluster.waitUntilComplete(allowingLag: true)
+                        for asked in cluster.nodes {
+                            try requireCalls(at: asked, token: token, programs: [previous, Lab.agent])
+                        }
+                    }
+                }
+                workload.stop()
+                try cluster.requireEqual()
+                let verdict = try workload.check(cluster.leader())
+                print("during the upgrade: \(verdict)")
+                #expect(verdict.isClean)
+                try cluster.command(cluster.nodes[0], ["backup", "check", "--directory", cluster.folder + "/check"])
+            }
+        }
+
+        private func requireCalls(at node: LabNode, token: Substring, programs: [String]) throws {
+            let calls = [
+                ("/write/insert", #"{"table": "calls", "values": {"v": 1}}"#),
+                ("/query", #"{"sql": "SELECT 1", "consistency": "leader"}"#), ("/status", nil), ("/cluster", nil),
+                ("/events", nil), ("/metrics", nil),
+            ]
+            for (path, body) in calls {
+                let curl =
+                    ["-sS", "-m", "60", "--fail-with-body", "\(node.host):\(node.apiPort)\(path)"]
+                    + (body.map { ["--json", $0] } ?? [])
+                try Lab.run("curl", curl)
+                try Lab.run("curl", curl + ["-H", "Authorization: Bearer \(token)"])
+            }
+            for program in programs {
+                for command in [["status"], ["members"], ["switchover", "--dry-run"]] {
+                    try Lab.run(program, command + ["--config", node.configuration])
+                }
+            }
+        }
+
         @Test func theOnlyDatabaseIsUpgradedInOrder() throws {
             try LabTests.withCluster("upgrade-one", nodes: 0) { cluster in
                 let node = try cluster.addNode()

@@ -76,7 +76,7 @@ public final class LabCluster: @unchecked Sendable {
     /// - Returns: what it printed on both outputs.
     @discardableResult
     public func command(_ node: LabNode, _ arguments: [String], expecting status: Int32? = 0) throws -> String {
-        let command = node.prefix + [Lab.agent] + arguments + ["--config", node.configuration]
+        let command = node.prefix + [node.agent] + arguments + ["--config", node.configuration]
         return try Lab.run(command[0], Array(command.dropFirst()), expecting: status).output
     }
 

@@ -14,6 +14,8 @@ public final class LabNode: @unchecked Sendable {
     public let proxyPort: Int
     /// In front of the agent's command line, as `ip netns exec NAME`.
     public var prefix: [String] = []
+    /// Another release of the agent, for upgrades and comparisons.
+    public var agent = Lab.agent
     /// A folder that comes first in the agent's `PATH`, for another `mariadbd` than the machine's.
     public lazy var programs: String? = Lab.programs(of: id)
     /// Whether the members talk TLS; without it `tls.required = false` opens other addresses than loopback.
@@ -119,7 +121,7 @@ public final class LabNode: @unchecked Sendable {
     }
 
     public func start(_ start: Start, environment: [String: String] = [:]) throws {
-        let command = prefix + [Lab.agent] + start.arguments + ["--config", configuration]
+        let command = prefix + [agent] + start.arguments + ["--config", configuration]
         var more = environment
         if let programs {
             more["PATH"] = programs + ":" + (ProcessInfo.processInfo.environment["PATH"] ?? "/usr/sbin:/usr/bin")

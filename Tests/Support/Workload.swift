@@ -55,6 +55,8 @@ public final class Workload: @unchecked Sendable {
     private let cluster: LabCluster
     private let clients: Int
     private let route: Route
+    /// After each write.
+    private let restMicroseconds: UInt32
     private let lock = NSLock()
     private var told = Told()
     private var nextID: UInt64 = 1
@@ -64,7 +66,8 @@ public final class Workload: @unchecked Sendable {
     private let finished = DispatchGroup()
     private var acknowledgements: [Double] = []
 
-    public init(cluster: LabCluster, clients: Int, route: Route = .databases) {
+    public init(cluster: LabCluster, clients: Int, route: Route = .databases, restMicroseconds: UInt32 = 0) {
+        self.restMicroseconds = restMicroseconds
         self.cluster = cluster
         self.route = route
         self.clients = clients
@@ -151,6 +154,7 @@ public final class Workload: @unchecked Sendable {
                 let id = newID()
                 if id % 2 == 0 { try append(id, client, session) } else { try transfer(id, session, &generator) }
                 if route == .proxies { try readAgain(id, client, session) }
+                if restMicroseconds > 0 { usleep(restMicroseconds) }
             } catch {
                 session?.close()
                 session = nil

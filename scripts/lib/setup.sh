@@ -74,6 +74,21 @@ need_connector_c() {
     export WOLFSCALE_CONNECTOR_C=$folder
 }
 
+# Unpacked, since installing it would start a web server.
+need_nginx() {
+    local folder=$root/.build/nginx
+    mkdir -p "$folder"
+    [ -x "$folder/usr/sbin/nginx" ] || (cd "$folder" && apt-get download -qq nginx 2>/dev/null && dpkg-deb -x nginx_*.deb .) || return
+    export WOLFSCALE_NGINX=$folder/usr/sbin/nginx
+}
+
+# A real object store, which Debian does not have. Fails where it cannot be installed.
+need_minio() {
+    export WOLFSCALE_MINIO=${WOLFSCALE_MINIO:-$root/.build/minio/bin/minio}
+    [ -x "$WOLFSCALE_MINIO" ] && return
+    command -v micromamba >/dev/null && micromamba create -y -q -p "$root/.build/minio" -c conda-forge minio-server >/dev/null
+}
+
 # Builds in release mode; the tests use the same build, so that there is one.
 build() {
     say "building (release; the first time takes several minutes)"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Follows the README word for word: takes its commands from it, and runs them at two Galera clusters of three nodes. Site A has data.
-#   topologies/galera-bridge/follow-readme.sh
+#   topologies/galera-bridge/follow-readme.sh [11.8 SITES]    with that release at the sites a, b or ab
 # Each site gets network, names and folders of its own, which needs root. WOLFSCALE_BINARY is the program; built if it is not set.
 set -euo pipefail
 # shellcheck source=scripts/lib/setup.sh
@@ -10,6 +10,20 @@ readme=$root/topologies/galera-bridge/README.md
 need_server_packages
 need_packages galera-4 mariadb-backup socat iproute2
 [ -n "${WOLFSCALE_BINARY:-}" ] || { need_build_packages; build --product wolfscale; }
+
+other_sites=${2:-}
+if [ $# -gt 0 ] && [ -z "${tree_programs:-}" ]; then
+    # shellcheck source=scripts/lib/tree.sh
+    . "$root/scripts/lib/tree.sh"
+    need_tree "$1"
+    need_tree_programs
+    with_tree env tree_programs="$tree_programs" "$0" "$1" "${2:-ab}"
+    exit
+fi
+program() { if [[ $other_sites = *$1* ]]; then echo "$tree_programs/$2"; else echo "$2"; fi; } # site, name
+# Debian's settings, unless somebody has changed them for a server of this machine.
+defaults='!include /etc/mysql/mariadb.conf.d/50-server.cnf'
+[[ $(dpkg --verify mariadb-server) != *50-server.cnf* ]] || defaults=
 
 dir=$(mktemp -d /tmp/wolfscale-readme.XXXXXX)
 chmod 755 "$dir"
@@ -71,6 +85,7 @@ for name in a b; do
         mount --make-rprivate / && mkdir -p /etc/wolfscale /var/lib/wolfscale
         mount --bind '$dir/$name/etc' /etc/wolfscale && mount --bind '$dir/$name/data' /var/lib/wolfscale
         for file in hosts passwd group; do mount --bind '$dir/'\$file /etc/\$file; done
+        [ -z '$other_sites' ] || mount --bind '$dir/hosts' '${tree:-}/etc/hosts'
         chown wolfscale: /etc/wolfscale /var/lib/wolfscale && ip link set lo up"
 done
 ip link add wolfscale-a netns "${site[a]}" type veth peer name wolfscale-b netns "${site[b]}"
@@ -86,6 +101,7 @@ node_of() { # site, node, more options: starts it
     number=$(tr ab 12 <<<"$name")
     shift 2
     cat >"$folder/my.cnf" <<CNF
+$defaults
 [mariadbd]
 datadir = $folder/data
 socket = $folder/socket
@@ -107,7 +123,7 @@ wsrep_sst_auth = root:
 wsrep_provider_options = "gcache.size=32M;gmcast.listen_addr=tcp://10.77.$number.$node:4567"
 !includedir $folder/conf.d
 CNF
-    at "$name" mariadbd --defaults-file="$folder/my.cnf" --user=root "$@" >/dev/null 2>&1 &
+    at "$name" "$(program "$name" mariadbd)" --defaults-file="$folder/my.cnf" --user=root "$@" >/dev/null 2>&1 &
     disown
     wait_for "galera-$name$node is synced" 90 synced "$name" "$node"
 }
@@ -121,7 +137,7 @@ stop() { # site, node
 }
 for name in a b; do
     for node in 1 2 3; do mkdir -p "$dir/$name/$node/conf.d"; done
-    mariadb-install-db --no-defaults --user=root --datadir="$dir/$name/1/data" --skip-test-db \
+    "$(program $name mariadb-install-db)" --no-defaults --user=root --datadir="$dir/$name/1/data" --skip-test-db \
         --auth-root-authentication-method=normal --innodb-log-file-size=48M >/dev/null
     node_of $name 1 --wsrep-new-cluster
     sql $name 1 "CREATE USER root@'%' IDENTIFIED BY 'secret'; GRANT ALL PRIVILEGES ON *.* TO root@'%' WITH GRANT OPTION"

@@ -13,6 +13,10 @@ public enum BridgeFault: String, CaseIterable, Sendable {
     case sourceClusterLost, targetClusterLost
     /// A planned switchover.
     case moved
+    /// Tables are made, altered and dropped, also the one that clients write to.
+    case redefined
+    /// The site that is fed gets the other one's data anew.
+    case reloaded
 }
 
 /// Inflicts faults on a bridge one after the other, and undoes each.
@@ -68,6 +72,20 @@ public struct BridgeFaultInjector {
         case .moved:
             let agent = try Lab.eventually("a site is primary") { try lab.primary().agent }
             try lab.switchOver(to: agent === lab.agentA ? lab.agentB : lab.agentA, at: agent)
+        case .redefined:
+            let session = try cluster(of: source()).anyNode().client()
+            defer { session.close() }
+            for statement in [
+                "DROP TABLE IF EXISTS renamed", "CREATE TABLE made (id INT PRIMARY KEY)",
+                "INSERT INTO made SELECT id FROM counters", "ALTER TABLE made ADD note INT DEFAULT 7",
+                "RENAME TABLE made TO renamed", "ALTER TABLE counters FORCE",
+            ] {
+                // Galera ends a transaction that is in the way of another node's.
+                _ = try Lab.eventually(statement) { try session.query(statement) }
+            }
+        case .reloaded:
+            let agent = try cluster(of: target()) === lab.a ? lab.agentA : lab.agentB
+            try Lab.run("timeout", ["600", Lab.agent, "bridge", "reload", "--yes", "--config", agent.configuration])
         case .linkCut:
             for line in lab.lines {
                 line.setRefusing(true)

@@ -98,7 +98,7 @@ public final class BridgeLab: @unchecked Sendable {
         }
     }
 
-    private var joinAddress: String { lines.first.map { "127.0.0.1:\($0.port)" } ?? agentA.address }
+    public var joinAddress: String { lines.first.map { "127.0.0.1:\($0.port)" } ?? agentA.address }
 
     public func waitUntil(_ agent: LabNode, is state: String, within limit: Duration = .seconds(120)) throws {
         try Lab.eventually("\(agent.id) is \(state)", within: limit) {

@@ -5,6 +5,8 @@ import MariaDBClient
 public final class BridgeWorkload: @unchecked Sendable {
     private let lab: BridgeLab
     private let clients: Int
+    /// Whether they use the agents of both sites instead.
+    private let throughProxies: Bool
     private let lock = NSLock()
     private var acknowledged: Set<UInt64> = []
     private var acknowledgements: [Double] = []
@@ -15,7 +17,11 @@ public final class BridgeWorkload: @unchecked Sendable {
     /// How long a client rests after each transaction, in microseconds.
     private let restMicroseconds: UInt32
 
-    public init(lab: BridgeLab, clients: Int = 6, firstID: UInt64 = 1, restMicroseconds: UInt32 = 2_000) {
+    public init(
+        lab: BridgeLab, clients: Int = 6, firstID: UInt64 = 1, restMicroseconds: UInt32 = 2_000,
+        throughProxies: Bool = false
+    ) {
+        self.throughProxies = throughProxies
         self.lab = lab
         self.clients = clients
         self.restMicroseconds = restMicroseconds
@@ -72,9 +78,7 @@ public final class BridgeWorkload: @unchecked Sendable {
             do {
                 if session == nil {
                     attempt += 1
-                    let nodes = try lab.primary().cluster.nodes
-                    session = try nodes[attempt % nodes.count].client(
-                        readTimeout: .seconds(8), connectTimeout: .seconds(1))
+                    session = try connect(client, attempt)
                 }
                 guard let session else { continue }
                 let id = lock.withLock {
@@ -100,6 +104,14 @@ public final class BridgeWorkload: @unchecked Sendable {
             }
         }
         session?.close()
+    }
+
+    private func connect(_ client: Int, _ attempt: Int) throws -> SQLSession {
+        if throughProxies {
+            return try (client.isMultiple(of: 2) ? lab.agentA : lab.agentB).proxyClient(readTimeout: .seconds(8))
+        }
+        let nodes = try lab.primary().cluster.nodes
+        return try nodes[attempt % nodes.count].client(readTimeout: .seconds(8), connectTimeout: .seconds(1))
     }
 
     /// What was acknowledged and is not on the node.

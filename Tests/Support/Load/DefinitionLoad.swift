@@ -33,7 +33,7 @@ public final class DefinitionLoad: @unchecked Sendable {
         try session.query("CREATE TABLE \(LabNode.schema).def_rows (id INT PRIMARY KEY)")
     }
 
-    public func start(clients: Int) {
+    public func start(clients: Int, restMicroseconds: UInt32 = 0) {
         for _ in 0..<clients {
             finished.enter()
             Thread { [self] in
@@ -41,7 +41,10 @@ public final class DefinitionLoad: @unchecked Sendable {
                     do {
                         let session = try connect()
                         defer { session.close() }
-                        while !lock.withLock({ isStopped }) { try makeOne(session) }
+                        while !lock.withLock({ isStopped }) {
+                            try makeOne(session)
+                            usleep(restMicroseconds)
+                        }
                     } catch { usleep(20_000) }
                 }
                 finished.leave()

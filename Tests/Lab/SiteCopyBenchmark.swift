@@ -1,0 +1,60 @@
+import ArgumentParser
+import Foundation
+import LabSupport
+import MariaDBClient
+
+struct SiteCopyBenchmark: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "bench-site-copy",
+        abstract: "An empty site of a bridge gets the other one's data, while clients write there.",
+        discussion: "line_s is the time that the compressed bytes need on the line.")
+
+    @Option(help: "How much data, in GB.") var gigabytes = 1.0
+    @Option(help: "How many nodes a cluster has. They all share this machine.") var nodes = 1
+    @Option(help: "Of the line, in Mbit/s; its round trip takes 80 ms.") var megabits = 100
+    @Option(help: "How often the line is cut.") var cuts = 0
+    @Flag(help: "One JSON object a line.") var json = false
+
+    func run() throws {
+        let rate = megabits * 125_000
+        let lab = try BridgeLab(
+            name: "bench-site-copy", nodes: nodes,
+            serverOptions: ["innodb_buffer_pool_size=2G", "innodb_log_file_size=1G"], timeouts: GaleraCluster.patient,
+            wan: Line(delay: .milliseconds(40), bytesPerSecond: rate, queueBytes: rate / 8))
+        defer { lab.remove() }
+        try lab.startClusters()
+        try BridgeWorkload.prepare(lab.a)
+        try BigTable.fill(lab.a.anyNode().client(), gigabytes: gigabytes, rowBytes: 1_000)
+        try lab.agentA.start(.bootstrap)
+        try lab.waitUntil(lab.agentA, is: "primary")
+        let workload = BridgeWorkload(lab: lab, clients: 2, restMicroseconds: 10_000)
+        workload.start()
+        defer { workload.stop() }
+
+        progress("the other site joins")
+        let begun = Workload.now
+        try lab.agentB.start(.join(lab.joinAddress))
+        for cut in 0..<cuts {
+            let bytes = gigabytes * 500_000_000 * Double(cut + 1) / Double(cuts + 1)
+            try Lab.eventually("the copy goes on", every: .milliseconds(100)) { try receivedBytes(lab) > bytes }
+            for line in lab.lines { line.cut() }
+        }
+        try Lab.eventually("the site follows", within: .seconds(3_600), every: .milliseconds(200)) {
+            try lab.agentB.status().database.state == "replica"
+        }
+        let (seconds, bytes) = (Workload.now - begun, try receivedBytes(lab))
+        workload.stop()
+        try lab.waitUntilEqualPositions(from: lab.a)
+        let sums = try lab.clusters.flatMap(\.nodes).map { try $0.client().query("CHECKSUM TABLE big, appends").rows }
+        guard Set(sums).count == 1 else { throw LabError("the nodes differ: \(sums)") }
+        let line = bytes / Double(rate)
+        try printFigures(
+            [("compressed_mb", bytes / 1e6), ("copy_s", seconds), ("line_s", line), ("ratio", seconds / line)],
+            json: json)
+    }
+
+    private func receivedBytes(_ lab: BridgeLab) throws -> Double {
+        let status = try JSONSerialization.jsonObject(with: lab.agentB.http("GET", "/bridge/reload").body)
+        return ((status as? [String: Any])?["received_bytes"] as? NSNumber)?.doubleValue ?? 0
+    }
+}
