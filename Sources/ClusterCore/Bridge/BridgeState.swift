@@ -19,19 +19,21 @@ public enum BridgeState: Sendable, Hashable {
     case stopped
 
     /// The word for `/status`; the same words as those of ``DatabaseRole``.
-    public var name: String {
+    public var name: String { serving.rawValue }
+
+    public var serving: ServingState {
         switch self {
-        case .waiting: "recovering"
-        case .following(.running): "replica"
-        case .following(.faulted): "faulted"
-        case .following: "recovering"
-        case .promoting: "promoting"
-        case .sourcing: "primary"
-        case .draining: "draining"
-        case .fenced: "fencing"
-        case .diverged: "diverged"
-        case .needsCopy: "provisioning"
-        case .stopped: "down"
+        case .waiting: .recovering
+        case .following(.running): .replica
+        case .following(.faulted): .faulted
+        case .following: .recovering
+        case .promoting: .promoting
+        case .sourcing: .primary
+        case .draining: .draining
+        case .fenced: .fencing
+        case .diverged: .diverged
+        case .needsCopy: .provisioning
+        case .stopped: .down
         }
     }
 

@@ -30,19 +30,21 @@ public enum DatabaseState: Sendable, Hashable {
     case stopped
 
     /// The word for `/status`, as in the design's list of states.
-    public var name: String {
+    public var name: String { serving.rawValue }
+
+    public var serving: ServingState {
         switch self {
-        case .down, .starting, .restarting: "down"
-        case .recovering, .adopted: "recovering"
-        case .replica: "replica"
-        case .promoting: "promoting"
-        case .primary: "primary"
-        case .draining: "draining"
-        case .fencing: "fencing"
-        case .diverged: "diverged"
-        case .needsProvision: "provisioning"
-        case .rebuilding: "rebuilding"
-        case .stopped: "down"
+        case .down, .starting, .restarting: .down
+        case .recovering, .adopted: .recovering
+        case .replica: .replica
+        case .promoting: .promoting
+        case .primary: .primary
+        case .draining: .draining
+        case .fencing: .fencing
+        case .diverged: .diverged
+        case .needsProvision: .provisioning
+        case .rebuilding: .rebuilding
+        case .stopped: .down
         }
     }
 }
@@ -71,4 +73,17 @@ public enum DrainStep: Sendable, Hashable {
     case releasing
     /// Writes are let in again, since the drain could not finish.
     case reopening
+}
+
+/// What a member says of its database or Galera site, to other members and in `/status`.
+public enum ServingState: String, Codable, Sendable, CaseIterable, CustomStringConvertible {
+    case primary, replica, promoting, draining, recovering, starting, fencing, down, diverged, provisioning
+    case rebuilding, stalled, repairing, faulted
+    /// Of a witness.
+    case absent = "none"
+
+    /// What only a later release knows is a state that does not serve.
+    public init(from decoder: any Decoder) throws { self = Self(rawValue: try String(from: decoder)) ?? .recovering }
+
+    public var description: String { rawValue }
 }
