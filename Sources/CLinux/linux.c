@@ -2,8 +2,12 @@
 #include "CLinux.h"
 #include <errno.h>
 #include <fcntl.h>
+#include <netinet/in.h>
 #include <linux/if.h>
 #include <linux/if_tun.h>
+#include <linux/inet_diag.h>
+#include <linux/netlink.h>
+#include <linux/sock_diag.h>
 #include <poll.h>
 #include <sched.h>
 #include <stdlib.h>
@@ -79,4 +83,30 @@ int wolfscale_sync_filesystem(int descriptor) { return syncfs(descriptor); }
 
 int wolfscale_free_beginning(int descriptor, long long length) {
     return fallocate(descriptor, FALLOC_FL_KEEP_SIZE | FALLOC_FL_PUNCH_HOLE, 0, length);
+}
+
+static void name_end(const struct sockaddr *end, __be32 address[4], __be16 *port) {
+    const struct sockaddr_in *v4 = (const void *)end;
+    const struct sockaddr_in6 *v6 = (const void *)end;
+    *port = v4->sin_port;
+    if (end->sa_family == AF_INET) memcpy(address, &v4->sin_addr, 4);
+    else memcpy(address, &v6->sin6_addr, 16);
+}
+
+long long wolfscale_socket_owner(const struct sockaddr *from, const struct sockaddr *to) {
+    struct { struct nlmsghdr head; struct inet_diag_req_v2 body; } question = {
+        .head = {.nlmsg_len = sizeof question, .nlmsg_type = SOCK_DIAG_BY_FAMILY, .nlmsg_flags = NLM_F_REQUEST},
+        .body = {.sdiag_family = from->sa_family, .sdiag_protocol = IPPROTO_TCP, .idiag_states = ~0U,
+                 .id.idiag_cookie = {INET_DIAG_NOCOOKIE, INET_DIAG_NOCOOKIE}},
+    };
+    name_end(from, question.body.id.idiag_src, &question.body.id.idiag_sport);
+    name_end(to, question.body.id.idiag_dst, &question.body.id.idiag_dport);
+    struct { struct nlmsghdr head; struct inet_diag_msg body; } answer;
+    int kernel = socket(AF_NETLINK, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, NETLINK_SOCK_DIAG);
+    if (kernel < 0) return -1;
+    int found = send(kernel, &question, sizeof question, 0) == sizeof question &&
+                recv(kernel, &answer, sizeof answer, 0) == sizeof answer && answer.head.nlmsg_type == SOCK_DIAG_BY_FAMILY;
+    close(kernel);
+    // One that its process has closed has no inode, and may be called root's.
+    return found && answer.body.idiag_inode != 0 ? (long long)answer.body.idiag_uid : -1;
 }

@@ -46,6 +46,81 @@ extension LabTests {
             }
         }
 
+        /// No host can reach another's HTTP port, and nobody has a token.
+        @Test func commandsUseTheSocketAndMembersTheirLinks() throws {
+            guard LabNetwork.isAvailable else { return print("skipped: network namespaces need root") }
+            let network = try LabNetwork(hosts: 2)
+            defer { network.remove() }
+            try LabTests.withCluster("api-links", nodes: 0, settings: LabCluster.patientElections, tls: true) {
+                cluster in
+                let api = ["api": ["bind_address = \"127.0.0.1:8080\"", "loopback_role = \"write\""]]
+                let nodes = try (1...2).map {
+                    try cluster.addNode(host: network.address($0), prefix: network.prefix($0), more: api)
+                }
+                func post(_ path: String, _ body: String) throws -> String {
+                    let curl =
+                        nodes[1].prefix + [
+                            "curl", "-sS", "-m", "60", "--fail-with-body", "--json", body, "127.0.0.1:8080" + path,
+                        ]
+                    return try Lab.run(curl[0], Array(curl.dropFirst())).output
+                }
+                try nodes[0].start(.bootstrap)
+                let client = try Lab.eventually("the first host takes writes") { try nodes[0].client() }
+                try client.query("CREATE TABLE t (id BIGINT PRIMARY KEY)")
+                try nodes[1].start(.join(nodes[0].address))
+                _ = try Lab.eventually("a write is passed on", every: .milliseconds(200)) {
+                    try post("/write/insert", #"{"table": "t", "values": {"id": 7}}"#)
+                }
+                #expect(try client.query("SELECT id FROM t").scalar == "7")
+                let rows = try post(
+                    "/query", #"{"sql": "SELECT REPEAT('x', 9000) FROM seq_1_to_900", "consistency": "leader"}"#)
+                #expect(rows.utf8.count > 8_100_000)
+
+                try nodes[0].administrator().query("GRANT FILE ON *.* TO app")
+                #expect(
+                    try cluster.command(nodes[0], ["validate"], expecting: nil).contains(
+                        "more rights than it needs: FILE"))
+
+                try FileManager.default.removeItem(atPath: nodes[1].folder + "/token")
+                #expect(throws: LabError.self) { try post("/cluster/switchover", "{}") }
+                _ = try Lab.eventually("the command moves the leader", every: .milliseconds(500)) {
+                    try cluster.command(nodes[1], ["switchover", "--to", nodes[1].id])
+                }
+                #expect(try cluster.command(nodes[1], ["status", "--json"]).contains("\"leader\""))
+                #expect(cluster.tail(nodes[1], lines: .max).contains("user root of this machine"))
+                #expect(cluster.tail(nodes[0], lines: .max).contains("from=node-2"))
+            }
+        }
+
+        @Test func aReverseProxyThatAddsNoHeaderIsNoLocalCaller() throws {
+            guard geteuid() == 0, let program = ProcessInfo.processInfo.environment["WOLFSCALE_NGINX"] else {
+                return print("skipped: this needs root and nginx")
+            }
+            try LabTests.withCluster("api-nginx", nodes: 1) { cluster in
+                let (api, port, folder) = (cluster.nodes[0].apiPort, try FreePort.take(), cluster.folder)
+                let paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map {
+                    "\($0)_temp_path \(folder)/\($0);"
+                }
+                try """
+                daemon off; user www-data; pid \(folder)/nginx.pid; events {}
+                http { access_log off; \(paths.joined())
+                    server { listen 127.0.0.1:\(port); location / { proxy_pass http://127.0.0.1:\(api); } } }
+                """.write(toFile: folder + "/nginx.conf", atomically: true, encoding: .utf8)
+                let nginx = try Child([program, "-e", "stderr", "-c", folder + "/nginx.conf"], output: .inherited)
+                defer { nginx.endGroup() }
+                func query(at port: Int, _ more: [String] = []) throws -> String {
+                    let curl = [
+                        "curl", "-sS", "-m", "60", "--json", #"{"sql": "SELECT 'a row'"}"#, "127.0.0.1:\(port)/query",
+                    ]
+                    return try Lab.run("setpriv", ["--reuid=nobody"] + curl + more).output
+                }
+                let passedOn = try Lab.eventually("nginx listens") { try query(at: port) }
+                #expect(passedOn.contains("comes from a web server"), "\(passedOn)")
+                #expect(try query(at: port, ["-H", "Authorization: Bearer \(LabNode.token)"]).contains("a row"))
+                #expect(try query(at: api).contains("a row"))
+            }
+        }
+
         @Test func theAPISpeaksTLSWithTheNodesCertificates() throws {
             let settings = LabCluster.patientProxied.merging(["api": ["tls = true"]]) { $0 + $1 }
             try LabTests.withCluster("api-tls", nodes: 0, settings: settings, tls: true) { cluster in

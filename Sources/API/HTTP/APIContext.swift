@@ -1,3 +1,4 @@
+import HTTPTypes
 import Hummingbird
 import Logging
 import NIOCore
@@ -5,13 +6,13 @@ import NIOCore
 /// What belongs to one request. The peer's address comes from its socket, never from a header.
 struct APIContext: RequestContext {
     var coreContext: CoreRequestContextStorage
-    let peer: PeerAddress
+    private(set) var peer: PeerAddress
     /// The peer's, without its port.
     let address: String?
     /// Set once it is known whose request it is.
     var principal: Principal?
-    /// Of a caller on this machine without a token.
-    var localUser: String?
+    /// Of a caller on this machine.
+    private(set) var localUser: LocalUser?
     let channel: any Channel
 
     init(source: ApplicationRequestContextSource) {
@@ -19,5 +20,18 @@ struct APIContext: RequestContext {
         channel = source.channel
         peer = PeerAddress(source.channel.remoteAddress)
         address = source.channel.remoteAddress?.ipAddress
+    }
+
+    /// Asks the kernel who calls, if that is somebody on this machine.
+    mutating func identifyCaller(of request: Request) async {
+        let isSocket = channel.localAddress?.pathname != nil
+        guard isSocket || peer == .loopback else { return }
+        localUser = await LocalUser(of: channel)
+        if isSocket {
+            if localUser?.ownsAgent == true { peer = .owner }
+        } else if request.headers[.authorization] == nil, localUser?.number != 0 {
+            let closes = request.headers[.connection]?.lowercased() == "close"
+            if WebServers.now(knowing: localUser).passOn(as: localUser, closes: closes) { peer = .webServer }
+        }
     }
 }

@@ -1,4 +1,4 @@
-import AsyncHTTPClient
+import Glibc
 import Hummingbird
 import HummingbirdCore
 import Logging
@@ -36,34 +36,37 @@ public struct HTTPAPI: Service, CustomStringConvertible {
 
     /// - Throws: ``HTTPAPIError`` when the address cannot be bound.
     public func run() async throws {
-        let client = LeaderForwarder.client(on: group, connectTimeout: .seconds(2))
         let cleaner = IdempotencyCleaner(cluster: cluster, hours: configuration.data.idempotencyHours, logger: logger)
-        do {
-            try await cleaner.run { try await application(client).run() }
-        } catch {
-            try await client.shutdown()
-            if let error = error as? IOError { throw HTTPAPIError.bind(configuration, error) }
-            throw error
+        defer { if let socket = configuration.socket { unlink(socket) } }
+        do { try await cleaner.run { try await application().run() } } catch let error as IOError {
+            throw HTTPAPIError.bind(configuration, error)
         }
-        try await client.shutdown()
     }
 
-    /// All of it but the client's end, which is the caller's.
-    func application(_ client: HTTPClient) -> some ApplicationProtocol {
-        Application(
-            router: router(client),
+    func application() -> some ApplicationProtocol {
+        let responder = router().buildResponder()
+        var services: [any Service] = [consoleFeed]
+        if let socket = configuration.socket {
+            services.append(
+                Application(
+                    responder: responder, server: .api(nil, idleTimeout: .seconds(120)),
+                    configuration: ApplicationConfiguration(address: .unixDomainSocket(path: socket)),
+                    eventLoopGroupProvider: .shared(group), logger: logger))
+        }
+        return Application(
+            responder: responder,
             server: .api(configuration.security, idleTimeout: .seconds(120)),
             configuration: ApplicationConfiguration(
                 address: .hostname(configuration.host, port: configuration.port),
                 availableConnectionsDelegate: MaximumAvailableConnections(configuration.connectionsMax)),
-            services: [consoleFeed],
+            services: services,
             onServerRunning: { [onListening, configuration] channel in
                 await onListening(channel.localAddress?.port ?? configuration.port)
             },
             eventLoopGroupProvider: .shared(group), logger: logger)
     }
 
-    func router(_ client: HTTPClient) -> Router<APIContext> {
+    func router() -> Router<APIContext> {
         let policy = AccessPolicy(
             token: configuration.token, tokens: configuration.tokens, loopbackRole: configuration.loopbackRole,
             clusterSecret: configuration.clusterSecret, passes: configuration.passes)
@@ -71,7 +74,10 @@ public struct HTTPAPI: Service, CustomStringConvertible {
             bodyBytesMax: configuration.bodyBytesMax,
             budget: BodyBudget(bytesMax: configuration.bodyBytesTotalMax, requestsMax: configuration.requestsMax),
             forwarder: LeaderForwarder(
-                client: client, nodeID: configuration.nodeID, trust: configuration.trust,
+                caller: APICaller(
+                    on: self.group, trust: configuration.trust, members: configuration.members,
+                    connectTimeout: configuration.connectTimeout),
+                nodeID: configuration.nodeID,
                 passes: configuration.passes))
         let router = Router(context: APIContext.self, options: .autoGenerateHeadEndpoints)
         let metrics = APIMetrics()

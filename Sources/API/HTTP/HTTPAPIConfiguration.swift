@@ -3,6 +3,12 @@ public struct HTTPAPIConfiguration: Sendable {
     /// `api.bind_address`, in two parts. Port 0 takes a free one.
     public var host: String
     public var port: Int
+    /// A socket file for the commands of root and of the agent's user, and for what comes over the members' links.
+    public var socket: String?
+    /// Opens a connection to a member's socket.
+    public var members: APICaller.MemberDialler?
+    /// To the leader.
+    var connectTimeout = Duration.seconds(2)
     /// From `api.token_file`; its bearer may do everything.
     public var token: APIToken?
     /// Those that were made with `wolfscale token create`.

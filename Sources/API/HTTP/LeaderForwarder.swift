@@ -1,11 +1,8 @@
-import AsyncHTTPClient
 import Foundation
 import HTTPTypes
 import Hummingbird
 import NIOCore
 import NIOHTTP1
-import NIOPosix
-import NIOSSL
 
 /// Passes a request on to the leader's API and its answer back, once: the leader does not pass it on again.
 struct LeaderForwarder: Sendable {
@@ -18,32 +15,31 @@ struct LeaderForwarder: Sendable {
     /// Of the answer, what concerns the client.
     private static let passedBack: [HTTPField.Name] = [.contentType, .retryAfter, .idempotentReplayed]
 
-    let client: HTTPClient
+    let caller: APICaller
     /// This node's name, for the leader's log.
     let nodeID: String
-    var trust: APITrust?
     var passes: MemberPasses?
-
-    /// A client that never tries anything a second time.
-    static func client(on group: any EventLoopGroup, connectTimeout: Duration) -> HTTPClient {
-        var configuration = HTTPClient.Configuration()
-        configuration.redirectConfiguration = .disallow
-        configuration.timeout.connect = TimeAmount(connectTimeout)
-        configuration.connectionPool.retryConnectionEstablishment = false
-        configuration.connectionPool.concurrentHTTP1ConnectionsPerHostSoftLimit = 64
-        configuration.httpVersion = .http1Only
-        return HTTPClient(eventLoopGroupProvider: .shared(group), configuration: configuration)
-    }
 
     func forward(
         _ request: Request, body: ByteBuffer, to target: ForwardTarget, timeout: Duration
     ) async throws(Problem) -> Response {
         let outgoing = try await outgoing(request, body: body, to: target)
-        do {
-            let answer = try await client.execute(outgoing, timeout: TimeAmount(timeout + LeaderForwarder.margin))
-            return try await LeaderForwarder.response(answer)
+        do throws(APICaller.Failure) {
+            let answer = try await caller.call(
+                outgoing, at: place(of: target), timeout: timeout + Self.margin, bytesMax: Self.answerBytesMax)
+            return Self.response(answer.head, ResponseBody(byteBuffer: answer.body))
         } catch {
-            throw LeaderForwarder.problem(error, target, isKeyed: request.headers[.idempotencyKey] != nil)
+            // Whether the request can have reached the leader decides what the client may do.
+            switch error {
+            case .unreachable, .untrusted:
+                throw .unavailable(
+                    "The leader at \(target.baseURL) cannot be reached (\(error)). Nothing was executed.",
+                    retryAfterSeconds: 1)
+            case .timedOut, .lost:
+                throw .unknownOutcome(
+                    "the connection to the leader at \(target.baseURL) failed (\(error))",
+                    isKeyed: request.headers[.idempotencyKey] != nil)
+            }
         }
     }
 
@@ -53,35 +49,32 @@ struct LeaderForwarder: Sendable {
     ) async throws(Problem) -> Response {
         let outgoing = try await outgoing(request, body: body, to: target)
         do {
-            let answer = try await client.execute(outgoing, timeout: TimeAmount(timeout + LeaderForwarder.margin))
-            return Response(
-                status: HTTPResponse.Status(code: Int(answer.status.code)),
-                headers: LeaderForwarder.headers(of: answer),
-                body: ResponseBody(asyncSequence: answer.body))
+            let answer = try await caller.begin(
+                outgoing, at: place(of: target), limit: .untilHead(.now() + TimeAmount(timeout + Self.margin)))
+            return Self.response(answer.head, ResponseBody(asyncSequence: answer.body))
         } catch {
             throw .unavailable(
                 "The leader at \(target.baseURL) does not answer (\(error)). Nothing was read.", retryAfterSeconds: 1)
         }
     }
 
+    /// The members' own link, unless the leader runs a release that takes no requests there.
+    private func place(of target: ForwardTarget) -> APICaller.Place {
+        guard let member = target.member, passes?.isLinked(member) == true else { return .url(target.baseURL) }
+        return .member(member)
+    }
+
     private func outgoing(
         _ request: Request, body: ByteBuffer, to target: ForwardTarget
-    ) async throws(Problem) -> HTTPClientRequest {
+    ) async throws(Problem) -> APICaller.Request {
         if request.headers[.forwardedBy] != nil {
             throw .unavailable(
                 "The leader changed while the request was on its way. Nothing was executed.", retryAfterSeconds: 1)
         }
-        var outgoing = HTTPClientRequest(url: target.baseURL + (request.head.path ?? "/"))
-        outgoing.method = HTTPMethod(rawValue: request.method.rawValue)
-        outgoing.tlsConfiguration = trust?.current
         let (name, value) = try await identification(for: request, to: target)
-        outgoing.headers.add(name: name.rawName, value: value)
-        outgoing.headers.add(name: HTTPField.Name.forwardedBy.rawName, value: nodeID)
-        for name in LeaderForwarder.passedOn {
-            if let value = request.headers[name] { outgoing.headers.add(name: name.rawName, value: value) }
-        }
-        if body.readableBytes > 0 { outgoing.body = .bytes(body) }
-        return outgoing
+        var headers: [String: String?] = [name.rawName: value, HTTPField.Name.forwardedBy.rawName: nodeID]
+        for name in Self.passedOn { headers[name.rawName] = request.headers[name] }
+        return APICaller.Request(request.method.rawValue, request.head.path ?? "/", headers: headers, body: body)
     }
 
     /// By what the leader knows that a member asks. A node that has just started hears of the leader's key within half a second.
@@ -102,50 +95,9 @@ struct LeaderForwarder: Sendable {
             retryAfterSeconds: 1)
     }
 
-    private static func response(_ answer: HTTPClientResponse) async throws -> Response {
-        let body = try await answer.body.collect(upTo: answerBytesMax)
-        return Response(
-            status: HTTPResponse.Status(code: Int(answer.status.code)), headers: headers(of: answer),
-            body: ResponseBody(byteBuffer: body))
-    }
-
-    private static func headers(of answer: HTTPClientResponse) -> HTTPFields {
+    private static func response(_ head: HTTPResponseHead, _ body: ResponseBody) -> Response {
         var headers: HTTPFields = [.cacheControl: "no-store"]
-        for name in passedBack {
-            if let value = answer.headers.first(name: name.rawName) { headers[name] = value }
-        }
-        return headers
-    }
-
-    /// Whether the request can have reached the leader decides what the client may do.
-    private static func problem(_ error: any Error, _ target: ForwardTarget, isKeyed: Bool) -> Problem {
-        guard isBeforeSending(error) else {
-            return .unknownOutcome(
-                "the connection to the leader at \(target.baseURL) failed (\(error))", isKeyed: isKeyed)
-        }
-        return .unavailable(
-            "The leader at \(target.baseURL) cannot be reached (\(error)). Nothing was executed.", retryAfterSeconds: 1)
-    }
-
-    private static func isBeforeSending(_ error: any Error) -> Bool {
-        switch error {
-        case is NIOConnectionError: true
-        // What comes before the handshake is done; later TLS errors are about bytes that may have been sent.
-        case let error as NIOSSLError:
-            if case .handshakeFailed = error { true } else { false }
-        case is NIOSSLExtraError: true
-        // Only a connection that is being made can be refused.
-        case let error as IOError: error.errnoCode == ECONNREFUSED
-        case let error as HTTPClientError:
-            switch error {
-            case .connectTimeout, .getConnectionFromPoolTimeout, .tlsHandshakeTimeout, .invalidURL, .emptyHost,
-                .emptyScheme, .alreadyShutdown:
-                true
-            default: false
-            }
-        case let error as ChannelError:
-            if case .connectTimeout = error { true } else { false }
-        default: false
-        }
+        for name in passedBack { headers[name] = head.headers.first(name: name.rawName) }
+        return Response(status: HTTPResponse.Status(code: Int(head.status.code)), headers: headers, body: body)
     }
 }

@@ -1,10 +1,7 @@
 import API
-import AsyncHTTPClient
 import Foundation
 import NIOCore
 import NIOHTTP1
-import NIOPosix
-import NIOSSL
 
 /// The HTTP API of the agent on this machine, as the commands use it.
 struct LocalAPI: Sendable {
@@ -13,7 +10,9 @@ struct LocalAPI: Sendable {
     let base: String
     private let token: String?
     private let file: String
-    private let trust: APITrust?
+    private let caller: APICaller
+    /// Needs no token. Nil where the environment names another address than the file.
+    private let socket: String?
     private static let answerBytesMax = 16 << 20
 
     init(_ configuration: Configuration) throws(CommandFailure) {
@@ -24,8 +23,11 @@ struct LocalAPI: Sendable {
         }
         base = (configuration.apiCertificate == nil ? "http://" : "https://") + "\(address)"
         do throws(APISecurity.Failure) {
-            trust = configuration.apiCertificate == nil ? nil : try APITrust(configuration.localAPITrust)
+            let trust = configuration.apiCertificate == nil ? nil : try APITrust(configuration.localAPITrust)
+            caller = APICaller(trust: trust, connectTimeout: .seconds(10))
         } catch { throw CommandFailure("the agent's HTTPS can't be checked: \(error.description)") }
+        socket =
+            ProcessInfo.processInfo.environment["WOLFSCALE_API_BIND_ADDRESS"] == nil ? configuration.apiSocket : nil
         // A token that this user may not read is not an error: loopback may need none.
         do { token = try configuration.apiToken() } catch { token = nil }
     }
@@ -36,36 +38,30 @@ struct LocalAPI: Sendable {
     func send(
         _ method: Method, _ path: String, body: (any Encodable & Sendable)? = nil, timeout: Duration = .seconds(30)
     ) async throws(CommandFailure) -> Data {
-        let answer: (status: HTTPResponseStatus, body: Data)
+        let bytes: ByteBuffer
+        do { bytes = try body.map { ByteBuffer(bytes: try JSONEncoder().encode($0)) } ?? ByteBuffer() } catch {
+            throw CommandFailure("this cannot be asked: \(error)")
+        }
+        func ask(_ place: APICaller.Place, token: String?) async throws -> Data {
+            let headers = [
+                "accept": "application/json", "content-type": body == nil ? nil : "application/json",
+                "authorization": token.map { "Bearer \($0)" },
+            ]
+            let answer = try await caller.call(
+                APICaller.Request(method.rawValue, path, headers: headers, body: bytes), at: place, timeout: timeout,
+                bytesMax: Self.answerBytesMax)
+            let data = Data(answer.body.readableBytesView)
+            guard (200..<300).contains(answer.head.status.code) else { throw refusal(answer.head.status, data) }
+            return data
+        }
         do {
-            var request = HTTPClientRequest(url: base + path)
-            request.method = HTTPMethod(rawValue: method.rawValue)
-            request.tlsConfiguration = trust?.current
-            request.headers.add(name: "accept", value: "application/json")
-            if let token { request.headers.add(name: "authorization", value: "Bearer \(token)") }
-            if let body {
-                request.headers.add(name: "content-type", value: "application/json")
-                request.body = .bytes(ByteBuffer(bytes: try JSONEncoder().encode(body)))
+            do { if let socket { return try await ask(.socket(socket), token: nil) } } catch APICaller.Failure
+                .unreachable
+            {
+                // Other users may not open it, and agents of earlier releases have none.
             }
-            answer = try await LocalAPI.execute(request, timeout: TimeAmount(timeout))
-        } catch {
-            throw explain(error)
-        }
-        guard (200..<300).contains(answer.status.code) else { throw refusal(answer.status, answer.body) }
-        return answer.body
-    }
-
-    private static func execute(
-        _ request: HTTPClientRequest, timeout: TimeAmount
-    ) async throws -> (HTTPResponseStatus, Data) {
-        var configuration = HTTPClient.Configuration()
-        // An agent that does not run is said at once.
-        configuration.connectionPool.retryConnectionEstablishment = false
-        return try await HTTPClient.withHTTPClient(configuration: configuration) { client in
-            let response = try await client.execute(request, timeout: timeout)
-            let buffer = try await response.body.collect(upTo: LocalAPI.answerBytesMax)
-            return (response.status, Data(buffer.readableBytesView))
-        }
+            return try await ask(.url(base), token: token)
+        } catch let failure as APICaller.Failure { throw explain(failure) } catch { throw CommandFailure("\(error)") }
     }
 
     func decode<Answer: Decodable>(_ type: Answer.Type, from body: Data) throws(CommandFailure) -> Answer {
@@ -74,24 +70,21 @@ struct LocalAPI: Sendable {
         }
     }
 
-    private func explain(_ error: any Error) -> CommandFailure {
+    private func explain(_ error: APICaller.Failure) -> CommandFailure {
         switch error {
-        case is NIOSSLError, is NIOSSLExtraError:
+        case .untrusted:
             CommandFailure(
                 "the agent at \(base) shows a certificate that this command does not believe (\(error)); api.tls_ca names the "
                     + "authority that signed it")
-        case is NIOConnectionError, is IOError:
+        case .unreachable:
             CommandFailure(
                 "no agent answers at \(base): is it running? `wolfscale start --config \(file)` starts it; "
                     + "api.bind_address says where it listens")
-        case let error as HTTPClientError where error == .connectTimeout:
-            CommandFailure("no agent answers at \(base) (connecting took too long)")
-        case let error as HTTPClientError where error == .deadlineExceeded || error == .readTimeout:
-            CommandFailure("the agent at \(base) did not answer in time; what was asked may still happen")
-        case let error as HTTPClientError where error == .remoteConnectionClosed:
+        case .timedOut: CommandFailure("the agent at \(base) did not answer in time; what was asked may still happen")
+        case .lost:
             CommandFailure(
-                "the agent at \(base) closed the connection without an answer; is that really its HTTP port?")
-        default: CommandFailure("the agent at \(base) cannot be asked: \(error)")
+                "the agent at \(base) gave no answer (\(error)); what was asked may still happen. See `wolfscale status`"
+            )
         }
     }
 
@@ -110,7 +103,7 @@ struct LocalAPI: Sendable {
             if body.count < 500, let text = String(data: body, encoding: .utf8), !text.isEmpty { reason += ": \(text)" }
         }
         if status == .unauthorized || status == .forbidden {
-            reason += "; the token is read from api.token_file, which this user must be able to read"
+            reason += " Or run the command with sudo."
         }
         return CommandFailure(reason)
     }

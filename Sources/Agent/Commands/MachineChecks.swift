@@ -14,6 +14,7 @@ struct MachineChecks {
         let holder = AgentLock.holder(dataDirectory: configuration.node.dataDirectory)
         return configuration.warnings.map { Check("configuration", .warning, $0) } + [dataDirectory(holder)] + secrets()
             + TLSChecks(configuration).run() + APIChecks(configuration).run() + nodePorts(holder) + database()
+            + rights()
     }
 
     /// What `wolfscale proxy` needs: its secrets, and its ports.
@@ -131,6 +132,22 @@ struct MachineChecks {
                         + "skip_slave_start = ON and event_scheduler = OFF (/usr/share/doc/wolfscale/docs/install.md)"))
         }
         return checks
+    }
+
+    /// Only a server that runs can tell, and only to the agent's account.
+    private func rights() -> [Check] {
+        guard configuration.node.role.hasDatabase, configuration.replication.mode == .quorum else { return [] }
+        let paths = ServerPaths(dataDirectory: configuration.node.dataDirectory)
+        let isManaged = configuration.database.managed
+        guard !isManaged || FileManager.default.isReadableFile(atPath: paths.run + "/agent-password") else { return [] }
+        do {
+            let session = try SQLSession(
+                isManaged ? RestoredServer(paths: paths).login() : configuration.attachedAdministration())
+            defer { session.close() }
+            return try DatabaseControl.excessRights(of: configuration.database.user, session).map {
+                Check("database.user", .warning, $0)
+            }
+        } catch { return [] }
     }
 
     private func database() -> [Check] {

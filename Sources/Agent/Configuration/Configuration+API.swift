@@ -11,6 +11,12 @@ extension Configuration {
         return api.tls ? (tlsFiles.certificate, tlsFiles.privateKey) : nil
     }
 
+    /// Where commands and members reach the API. Nil without one, or if the path is longer than that of a socket may be.
+    var apiSocket: String? {
+        let path = node.dataDirectory + "/run/api.sock"
+        return api.enabled && path.utf8.count < 104 ? path : nil
+    }
+
     /// What callers on this machine may do without a token; nil: nothing.
     var loopbackRole: APIRole? { api.loopbackExempt ? APIRole(rawValue: api.loopbackRole.rawValue) : nil }
 
@@ -60,6 +66,8 @@ enum APIAddress {
 extension ForwardTarget {
     /// - Parameter leader: Its API stands in the membership as `host:port`, or `https://host:port` with `api.tls`.
     init(_ leader: Member, secret: String) {
-        self.init(baseURL: APIAddress.url(leader.api), secret: secret, member: leader.number.rawValue)
+        self.init(
+            baseURL: APIAddress.url(leader.api.isEmpty ? leader.address : leader.api), secret: secret,
+            member: leader.number.rawValue)
     }
 }

@@ -347,7 +347,8 @@ struct DatabaseControl: Sendable {
             }
             let known = try session.execute("SELECT Host FROM mysql.global_priv WHERE User = ?", [.string(user)])
             guard known.rows.isEmpty else {
-                return try warnOfExcess(user, hosts: known.rows.compactMap { $0.first ?? nil }, session)
+                for warning in try Self.excessRights(of: user, session) { logger.warning("\(warning)") }
+                return
             }
             let name = "'\(try session.escape(user))'@'%'"
             try session.query("CREATE USER IF NOT EXISTS \(name) IDENTIFIED BY '\(try session.escape(password))'")
@@ -355,16 +356,20 @@ struct DatabaseControl: Sendable {
         }
     }
 
-    private nonisolated func warnOfExcess(_ user: String, hosts: [String], _ session: SQLSession) throws(SQLError) {
-        for host in hosts {
+    /// A warning for each account of that name that may do more than an application needs.
+    nonisolated static func excessRights(of user: String, _ session: SQLSession) throws(SQLError) -> [String] {
+        var warnings: [String] = []
+        let hosts = try session.execute("SELECT Host FROM mysql.global_priv WHERE User = ?", [.string(user)]).rows
+        for host in hosts.compactMap({ $0[0] }) {
             let account = "'\(try session.escape(user))'@'\(try session.escape(host))'"
             let grants = try session.query("SHOW GRANTS FOR \(account)").rows.compactMap { $0.first ?? nil }
             let excess = grants.flatMap(DatabaseProbe.excess)
             guard !excess.isEmpty else { continue }
-            logger.warning(
+            warnings.append(
                 "the application's account \(account) has more rights than it needs: \(excess.joined(separator: ", ")) ON *.*. The section \"Accounts of the databases\" in /usr/share/doc/wolfscale/docs/secure.md says how to take them away"
             )
         }
+        return warnings
     }
 
     /// Everything in the application's schemas and nothing beside them: no accounts, no files of the host, no way past `read_only`.

@@ -1,5 +1,4 @@
 import API
-import AsyncHTTPClient
 import ClusterCore
 import Foundation
 import Logging
@@ -22,7 +21,7 @@ final class ClusterPoller: Service {
 
     private static let interval = Duration.milliseconds(200)
     private static let retryInterval = Duration.milliseconds(500)
-    private static let timeout = TimeAmount.seconds(1)
+    private static let timeout = Duration.seconds(1)
     private static let answerBytesMax = 1 << 20
 
     private let token: String?
@@ -68,21 +67,15 @@ final class ClusterPoller: Service {
     }
 
     func run() async throws {
-        var configuration = HTTPClient.Configuration()
-        configuration.timeout.connect = Self.timeout
-        configuration.connectionPool.retryConnectionEstablishment = false
-        configuration.httpVersion = .http1Only
-        configuration.redirectConfiguration = .disallow
-        try await HTTPClient.withHTTPClient(configuration: configuration) { client in
-            await cancelWhenGracefulShutdown {
-                await withDiscardingTaskGroup { group in
-                    for await member in self.found { group.addTask { await self.poll(member, client) } }
-                }
+        let client = APICaller(trust: trust, connectTimeout: Self.timeout)
+        await cancelWhenGracefulShutdown {
+            await withDiscardingTaskGroup { group in
+                for await member in self.found { group.addTask { await self.poll(member, client) } }
             }
         }
     }
 
-    private func poll(_ member: String, _ client: HTTPClient) async {
+    private func poll(_ member: String, _ client: APICaller) async {
         while !Task.isCancelled {
             let askedAt = Consensus.now
             var pause = Self.interval
@@ -101,13 +94,11 @@ final class ClusterPoller: Service {
         }
     }
 
-    private func ask(_ member: String, _ client: HTTPClient) async throws -> NodeRoute {
-        var request = HTTPClientRequest(url: APIAddress.url(member) + "/cluster/route")
-        request.tlsConfiguration = trust.current
-        request.headers.add(name: "accept", value: "application/json")
-        if let token { request.headers.add(name: "authorization", value: "Bearer \(token)") }
-        let answer = try await client.execute(request, timeout: Self.timeout)
-        let body = try await answer.body.collect(upTo: Self.answerBytesMax)
+    private func ask(_ member: String, _ client: APICaller) async throws -> NodeRoute {
+        let headers = ["accept": "application/json", "authorization": token.map { "Bearer \($0)" }]
+        let (answer, body) = try await client.call(
+            APICaller.Request("GET", "/cluster/route", headers: headers), at: .url(APIAddress.url(member)),
+            timeout: Self.timeout, bytesMax: Self.answerBytesMax)
         switch answer.status {
         case .ok: return try JSONDecoder().decode(NodeRoute.self, from: Data(body.readableBytesView))
         case .unauthorized, .forbidden:

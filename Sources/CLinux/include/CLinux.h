@@ -33,3 +33,11 @@ int wolfscale_sync_filesystem(int descriptor);
 
 /// Gives the first `length` bytes of a file back to the disk; they read as zeros then. -1 where the file system cannot.
 int wolfscale_free_beginning(int descriptor, long long length);
+
+#include <sys/socket.h>
+
+/// The user who holds this machine's TCP socket that is bound to `from` and connected to `to`, by `sock_diag(7)`; -1 if nobody does.
+long long wolfscale_socket_owner(const struct sockaddr *from, const struct sockaddr *to);
+
+/// What the socket option `SO_PEERCRED` gives.
+struct wolfscale_credentials { pid_t pid; uid_t uid; gid_t gid; };

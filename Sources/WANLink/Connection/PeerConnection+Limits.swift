@@ -17,14 +17,14 @@ extension PeerConnection {
             switch purpose {
             case .control, .request: controlFrameBytesMax
             case .bulk: bulkFrameBytesMax
-            case .tunnel, .copy: TunnelLimits.frameBytesMax
+            case .tunnel, .copy, .api: TunnelLimits.frameBytesMax
             }
         }
         func queueBytesMax(_ purpose: ConnectionPurpose) -> Int {
             switch purpose {
             case .control, .request: controlQueueBytesMax
             case .bulk: bulkLineBytesMax
-            case .tunnel, .copy: TunnelLimits.unsentBytesMax
+            case .tunnel, .copy, .api: TunnelLimits.unsentBytesMax
             }
         }
     }

@@ -13,9 +13,11 @@ public enum ConnectionPurpose: UInt8, Sendable, CaseIterable {
     case tunnel = 4
     /// A copy of this node's database, and the caller's wishes for it: bytes in both directions, as in a tunnel.
     case copy = 5
+    /// Requests for this node's HTTP API that the caller passes on, as in a tunnel.
+    case api = 6
 
     /// Whether bytes flow in both directions once the connection is open.
-    var isTunnel: Bool { self == .tunnel || self == .copy }
+    var isTunnel: Bool { self == .tunnel || self == .copy || self == .api }
 }
 
 /// Optional parts of the protocol; a connection uses those that both sides offer.

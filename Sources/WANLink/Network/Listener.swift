@@ -86,7 +86,7 @@ final class Listener: PeerConnectionOwner {
         switch purpose {
         case .control: if controlLines[peer] === connection { controlLines[peer] = nil }
         case .bulk: receivers[peer]?.remove(connection)
-        case .tunnel, .copy: tunnels.lineClosed(connection)
+        case .tunnel, .copy, .api: tunnels.lineClosed(connection)
         case .request: break
         }
     }
@@ -123,7 +123,7 @@ final class Listener: PeerConnectionOwner {
             let receiver = receivers[peer] ?? BulkReceiver(from: peer, network: network)
             receivers[peer] = receiver
             receiver.add(connection)
-        case .tunnel, .copy: return tunnels.open(connection, hello, network)
+        case .tunnel, .copy, .api: return tunnels.open(connection, hello, network)
         case .request: return
         }
         logger.debug("\(hello.purpose) line from member \(peer) at \(hello.remoteAddress) is up")
@@ -140,8 +140,8 @@ final class Listener: PeerConnectionOwner {
         case (.control, .some(let peer)): delegate.peerNetwork(network, control: frame.payload, from: peer)
         case (.bulk, .some(let peer)): receivers[peer]?.received(frame.payload, on: connection)
         case (.request, _): answer(frame.payload, on: connection, network: network, delegate: delegate)
-        case (.tunnel, .some), (.copy, .some): tunnels.received(frame.payload, on: connection)
-        case (.control, .none), (.bulk, .none), (.tunnel, .none), (.copy, .none):
+        case (.tunnel, .some), (.copy, .some), (.api, .some): tunnels.received(frame.payload, on: connection)
+        case (.control, .none), (.bulk, .none), (.tunnel, .none), (.copy, .none), (.api, .none):
             connection.close(reason: "no member number")
         }
     }

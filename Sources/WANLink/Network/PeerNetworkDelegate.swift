@@ -33,8 +33,8 @@ public protocol PeerNetworkDelegate: AnyObject, Sendable {
     /// The `node.id` of a member, if it is known: the node that answers there must show a certificate of that name.
     func peerNetwork(_ network: PeerNetwork, idOf peer: NodeNumber) -> String?
 
-    /// Where a member's clients find this node's database. The caller has been authorized before.
-    func peerNetwork(_ network: PeerNetwork, databaseFor hello: PeerHello) -> TunnelTarget
+    /// Where a member finds this node's database or API, as its purpose says. The caller has been authorized before.
+    func peerNetwork(_ network: PeerNetwork, tunnelFor hello: PeerHello) -> TunnelTarget
 
     /// A member wants a copy of this node's database. The caller has been authorized before.
     func peerNetwork(_ network: PeerNetwork, copyFor hello: PeerHello) -> CopyStream
@@ -46,9 +46,10 @@ public protocol PeerNetworkDelegate: AnyObject, Sendable {
     func peerNetwork(_ network: PeerNetwork, request: ByteBuffer, from hello: PeerHello) -> EventLoopFuture<ByteBuffer>
 }
 
-/// What a member that asks for this node's database gets.
+/// What a member that asks for this node's database or API gets.
 public enum TunnelTarget: Sendable, Equatable {
     case database(PeerAddress)
+    case socketFile(String)
     /// With the reason, which both sides log.
     case refused(String)
 }
@@ -59,16 +60,4 @@ public enum CopyStream: Sendable, Equatable {
     case socket(CInt)
     /// With the reason, which both sides log.
     case refused(String)
-}
-
-extension PeerNetworkDelegate {
-    public func peerNetwork(_ network: PeerNetwork, copyFor hello: PeerHello) -> CopyStream {
-        .refused("this node does not give copies of its database")
-    }
-
-    public func peerNetwork(_ network: PeerNetwork, processEnded peer: NodeNumber) {}
-
-    public func peerNetwork(_ network: PeerNetwork, databaseFor hello: PeerHello) -> TunnelTarget {
-        .refused("this node does not accept tunnels to its database")
-    }
 }

@@ -23,22 +23,28 @@ final class AcceptedTunnel {
         self.server = server
     }
 
-    func start(_ address: PeerAddress, on eventLoop: any EventLoop) {
+    func start(_ target: TunnelTarget, on eventLoop: any EventLoop) {
         line.readTunnelPieces()
         let bootstrap = ClientBootstrap(group: eventLoop)
             .connectTimeout(TunnelLimits.connectTimeout)
-            .channelOption(.tcpOption(.tcp_nodelay), value: 1)
             .channelOption(.socketOption(.so_keepalive), value: 1)
             .channelOption(.writeBufferWaterMark, value: TunnelLimits.databaseMark)
             // The greeting waits until the member has been told that there is somebody.
             .channelOption(.autoRead, value: false)
-        bootstrap.connect(host: address.host, port: address.port).assumeIsolated().whenComplete { [self] result in
+        let connecting: (future: EventLoopFuture<any Channel>, what: String, place: String)
+        switch target {
+        case .database(let address):
+            connecting = (bootstrap.connect(host: address.host, port: address.port), "database", "\(address)")
+        case .socketFile(let path): connecting = (bootstrap.connect(unixDomainSocketPath: path), "API", path)
+        case .refused(let reason): return line.refuse(reason)
+        }
+        connecting.future.assumeIsolated().whenComplete { [self] result in
             switch result {
             case .success(let channel): connected(channel)
             case .failure(let error):
                 guard !isOver else { return }
-                server?.cannotReach(address, "\(error)")
-                line.refuse("its database can't be reached: \(error)")
+                server?.cannotReach("the \(connecting.what) at \(connecting.place)", "\(error)")
+                line.refuse("its \(connecting.what) can't be reached: \(error)")
             }
         }
     }

@@ -16,7 +16,7 @@ extension PeerNetwork {
     /// thread; the channel belongs to `eventLoop`.
     ///
     /// - Parameters:
-    ///   - purpose: `.tunnel` for the database itself, `.copy` for a copy of it.
+    ///   - purpose: `.tunnel` for the database itself, `.copy` for a copy of it, `.api` for the member's HTTP API.
     ///   - initializer: adds the handlers that talk to the database, before anything is read.
     ///   - opened: called on `eventLoop`, before the database's first bytes, with the address that the database sees.
     /// - Returns: the channel, or a ``PeerNetworkError``.

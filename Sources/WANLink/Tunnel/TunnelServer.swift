@@ -29,8 +29,8 @@ final class TunnelServer {
     func objection(to hello: PeerHello, _ network: PeerNetwork) -> String? {
         if hello.purpose == .copy { return nil }
         guard tunnels.count < tunnelsMax else { return "\(tunnelsMax) tunnels to this node's database are open" }
-        switch network.delegate?.peerNetwork(network, databaseFor: hello) {
-        case .database: return nil
+        switch network.delegate?.peerNetwork(network, tunnelFor: hello) {
+        case .database, .socketFile: return nil
         case .refused(let reason): return reason
         case .none: return network.unavailableReason
         }
@@ -38,12 +38,10 @@ final class TunnelServer {
 
     func open(_ line: PeerConnection, _ hello: PeerHello, _ network: PeerNetwork) {
         if hello.purpose == .copy { return openCopy(line, hello, network) }
-        guard case .database(let address)? = network.delegate?.peerNetwork(network, databaseFor: hello) else {
-            return line.refuse("this node's database does not run any more")
-        }
+        let target = network.delegate?.peerNetwork(network, tunnelFor: hello) ?? .refused(network.unavailableReason)
         let tunnel = AcceptedTunnel(line, from: hello.number, server: self)
         tunnels[ObjectIdentifier(line)] = tunnel
-        tunnel.start(address, on: eventLoop)
+        tunnel.start(target, on: eventLoop)
     }
 
     private func openCopy(_ line: PeerConnection, _ hello: PeerHello, _ network: PeerNetwork) {
@@ -70,8 +68,8 @@ final class TunnelServer {
         for tunnel in tunnels.values where tunnel.peer == peer { tunnel.line.close(reason: reason) }
     }
 
-    func cannotReach(_ address: PeerAddress, _ reason: String) {
-        limiter.warn(logger, "a tunnel can't reach the database at \(address): \(reason)")
+    func cannotReach(_ place: String, _ reason: String) {
+        limiter.warn(logger, "a tunnel can't reach \(place): \(reason)")
     }
 
     // MARK: Pacing

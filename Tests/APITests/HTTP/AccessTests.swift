@@ -101,7 +101,7 @@ import Testing
         #expect(PeerAddress(nil) == .elsewhere)
         #expect(PeerAddress(try SocketAddress(ipAddress: "127.0.0.1", port: 1)) == .loopback)
         #expect(PeerAddress(try SocketAddress(ipAddress: "192.0.2.1", port: 1)) == .elsewhere)
-        #expect(PeerAddress(try SocketAddress(unixDomainSocketPath: "/tmp/s")) == .loopback)
+        #expect(PeerAddress(try SocketAddress(unixDomainSocketPath: "/tmp/s")) == .elsewhere)
     }
 
     @Test("Over the wire: without the exemption a change needs the token, and says so")

@@ -129,6 +129,7 @@ extension HTTPAPIConfiguration {
     var patient: HTTPAPIConfiguration {
         let usual = HTTPAPIConfiguration()
         var patient = self
+        patient.connectTimeout = .seconds(60)
         if writeTimeout == usual.writeTimeout { patient.writeTimeout = .seconds(180) }
         if data.queryTimeout == usual.data.queryTimeout { patient.data.queryTimeout = .seconds(180) }
         return patient
@@ -144,14 +145,7 @@ func withAPI(
     let api = HTTPAPI(
         configuration.patient, cluster: cluster, administration: administration,
         group: MultiThreadedEventLoopGroup.singleton, logger: quiet)
-    let client = LeaderForwarder.client(on: MultiThreadedEventLoopGroup.singleton, connectTimeout: .seconds(60))
-    do {
-        try await api.application(client).test(.live) { try await APIClient.with(port: $0.port, test) }
-    } catch {
-        try await client.shutdown()
-        throw error
-    }
-    try await client.shutdown()
+    try await api.application().test(.live) { try await APIClient.with(port: $0.port, test) }
 }
 
 let quiet: Logger = {

@@ -1,16 +1,34 @@
+import Glibc
+import NIOCore
+import NIOPosix
 import Testing
 
 @testable import API
 
 @Suite struct LocalUserTests {
-    @Test func theKernelKnowsWhoseConnectionItIs() {
-        let table = """
-              sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode
-               0: 0100007F:1F90 00000000:0000 0A 00000000:00000000 00:00000000 00000000   110        0 100 1
-               1: 0100007F:1F90 0100007F:C350 01 00000000:00000000 00:00000000 00000000   110        0 101 1
-               2: 0100007F:C350 0100007F:1F90 01 00000000:00000000 00:00000000 00000000  1000        0 102 1
-            """
-        #expect(LocalUser.user(in: table, from: 0xC350, to: 0x1F90) == 1000)
-        #expect(LocalUser.user(in: table, from: 0xC351, to: 0x1F90) == nil)
+    @Test func theKernelKnowsWhoseConnectionItIs() async throws {
+        let group = MultiThreadedEventLoopGroup.singleton
+        let accepted = group.next().makePromise(of: (any Channel).self)
+        let server = try await ServerBootstrap(group: group).childChannelOption(.allowRemoteHalfClosure, value: true)
+            .childChannelInitializer { channel in channel.eventLoop.makeCompletedFuture { accepted.succeed(channel) } }
+            .bind(host: "127.0.0.1", port: 0).get()
+        defer { server.close(promise: nil) }
+        let client = try await ClientBootstrap(group: group).connect(to: #require(server.localAddress)).get()
+        let channel = try await accepted.futureResult.get()
+        defer { channel.close(promise: nil) }
+        #expect(await LocalUser(of: channel) == LocalUser(number: geteuid()))
+        try await client.close()
+        #expect(LocalUser(number: 0).name == "root")
+    }
+
+    @Test func webServersAreKnownByTheProgramsOfTheirUser() {
+        let host = WebServers(programs: [0: ["nginx"], 33: ["nginx", "php-fpm8.2"], 99: ["haproxy"], 1_000: ["curl"]])
+        func passesOn(_ user: uid_t?, closes: Bool) -> Bool {
+            host.passOn(as: user.map { LocalUser(number: $0) }, closes: closes)
+        }
+        #expect(passesOn(99, closes: false) && passesOn(33, closes: true) && passesOn(nil, closes: false))
+        #expect(!passesOn(33, closes: false), "PHP beside nginx")
+        #expect(!passesOn(0, closes: true) && !passesOn(1_000, closes: true))
+        #expect(!WebServers(programs: [1_000: ["curl"]]).passOn(as: nil, closes: true))
     }
 }

@@ -15,9 +15,7 @@ import Testing
         let api = HTTPAPI(
             HTTPAPIConfiguration(), cluster: FakeCluster(), administration: FakeAdministration(),
             group: MultiThreadedEventLoopGroup.singleton, logger: quiet)
-        let client = LeaderForwarder.client(on: MultiThreadedEventLoopGroup.singleton, connectTimeout: .seconds(1))
-        let routes = api.router(client).routes.filter { $0.method != .head }.map { "\($0.method) \($0.path)" }
-        try await client.shutdown()
+        let routes = api.router().routes.filter { $0.method != .head }.map { "\($0.method) \($0.path)" }
         let described = APIOperation.all.map { "\($0.method) \($0.path)" }
         #expect(Set(described).count == described.count)
         #expect(Set(routes).subtracting(described) == [], "routes without a description: add them to APIOperation.all")

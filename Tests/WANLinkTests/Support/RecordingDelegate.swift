@@ -67,10 +67,23 @@ final class RecordingDelegate: PeerNetworkDelegate {
         return objection(hello)
     }
     func peerNetwork(_ network: PeerNetwork, idOf peer: NodeNumber) -> String? { idOf(peer) }
-    func peerNetwork(_ network: PeerNetwork, databaseFor hello: PeerHello) -> TunnelTarget { database }
+    func peerNetwork(_ network: PeerNetwork, tunnelFor hello: PeerHello) -> TunnelTarget { database }
     func peerNetwork(
         _ network: PeerNetwork, request: ByteBuffer, from hello: PeerHello
     ) -> EventLoopFuture<ByteBuffer> {
         network.eventLoop.makeCompletedFuture { try answer(request).get() }
+    }
+}
+
+/// What most tests have no use for.
+extension PeerNetworkDelegate {
+    func peerNetwork(_ network: PeerNetwork, copyFor hello: PeerHello) -> CopyStream {
+        .refused("this node does not give copies of its database")
+    }
+
+    func peerNetwork(_ network: PeerNetwork, processEnded peer: NodeNumber) {}
+
+    func peerNetwork(_ network: PeerNetwork, tunnelFor hello: PeerHello) -> TunnelTarget {
+        .refused("this node does not accept tunnels to its database")
     }
 }

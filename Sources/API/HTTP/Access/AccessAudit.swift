@@ -15,10 +15,10 @@ final class AccessAudit: Sendable {
         _ act: AccessPolicy.Act, _ request: Request, _ context: APIContext, status: Int,
         since begun: ContinuousClock.Instant
     ) {
-        let caller = Self.caller(context)
+        lazy var caller = Self.caller(context)
         if act == .administer {
             journal(
-                "\(request.method) \(request.uri.path.prefix(200)) by \(caller) from \(context.address ?? "?"): \(status)"
+                "\(request.method) \(request.uri.path.prefix(200)) by \(caller) from \(Self.origin(request, context)): \(status)"
             )
         }
         let level: Logger.Level =
@@ -49,7 +49,13 @@ final class AccessAudit: Sendable {
     private static func caller(_ context: APIContext) -> String {
         let name = context.principal?.name ?? "?"
         guard let user = context.localUser else { return name }
-        return "user \(user) of this machine" + (context.principal == .loopback ? "" : " with \(name)")
+        return "user \(user.name) of this machine"
+            + ([.loopback, .owner].contains(context.principal) ? "" : " with \(name)")
+    }
+
+    private static func origin(_ request: Request, _ context: APIContext) -> String {
+        if context.principal == .member, let member = request.headers[.forwardedBy] { return member }
+        return context.address ?? "the agent's socket"
     }
 
     static func status(of error: any Error) -> Int {
@@ -63,7 +69,7 @@ final class AccessAudit: Sendable {
     private static func metadata(_ request: Request, _ context: APIContext) -> Logger.Metadata {
         [
             "method": "\(request.method)", "path": "\(request.uri.path.prefix(200))",
-            "from": "\(context.address ?? "?")",
+            "from": "\(origin(request, context))",
         ]
     }
 }

@@ -14,6 +14,8 @@ struct AccessMiddleware: RouterMiddleware {
     func handle(
         _ request: Request, context: APIContext, next: (Request, APIContext) async throws -> Response
     ) async throws -> Response {
+        var context = context
+        await context.identifyCaller(of: request)
         switch policy.decide(
             act, peer: context.peer, authority: request.head.authority, headers: request.headers,
             request: "\(request.method) \(request.uri.path)")
@@ -25,10 +27,7 @@ struct AccessMiddleware: RouterMiddleware {
             throw problem
         case .success(let principal):
             try limit(principal, context)
-            var context = context
             context.principal = principal
-            // The connection may be gone when the request is done.
-            if act == .administer, context.peer == .loopback { context.localUser = LocalUser.name(of: context.channel) }
             let begun = ContinuousClock.now
             do {
                 let response = try await next(request, context)
@@ -47,7 +46,7 @@ struct AccessMiddleware: RouterMiddleware {
         switch principal {
         case .token(let name, _): try limit("token \(name)")
         case .secret, .loopback: try limit("address \(context.address ?? "")")
-        case .member: break
+        case .member, .owner: break
         }
     }
 

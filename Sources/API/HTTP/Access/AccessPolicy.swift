@@ -56,10 +56,17 @@ struct AccessPolicy: Sendable {
                 principal.role >= act.role ? .success(principal) : .failure(.forbidden(principal, act))
             }
         }
+        if peer == .owner { return .success(.owner) }
         if peer == .loopback, let loopbackRole, Self.isOwnName(authority), isFromUser(act, headers),
             !Self.isForwarded(headers)
         {
             return loopbackRole >= act.role ? .success(.loopback) : .failure(.tooLittle(loopbackRole, act))
+        }
+        if peer == .webServer {
+            return .failure(
+                .unauthorized(
+                    "This request comes from a web server on this host, so it needs a token: make one with `wolfscale token create`, "
+                        + "and send it as `Authorization: Bearer …`."))
         }
         if token == nil, tokens.isEmpty {
             return .failure(

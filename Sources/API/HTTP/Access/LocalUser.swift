@@ -1,36 +1,40 @@
-import Foundation
+import CLinux
+import Glibc
 import NIOCore
 
 /// Who on this machine holds the other end of a connection, as the kernel knows it.
-enum LocalUser {
-    static func name(of channel: any Channel) -> String? {
-        guard let theirs = channel.remoteAddress?.port, let ours = channel.localAddress?.port else { return nil }
-        for table in ["/proc/net/tcp", "/proc/net/tcp6"] {
-            guard let number = user(in: contents(table), from: theirs, to: ours) else { continue }
-            return getpwuid(number).map { String(cString: $0.pointee.pw_name) } ?? "\(number)"
+struct LocalUser: Sendable, Equatable {
+    let number: uid_t
+
+    init(number: uid_t) { self.number = number }
+
+    /// Nil when the other end is closed, or on another machine. What the agent itself connects to its socket comes from another member.
+    init?(of channel: any Channel) async {
+        guard let ours = channel.localAddress else { return nil }
+        if ours.pathname != nil {
+            let asked: EventLoopFuture<wolfscale_credentials>? = (channel as? any SocketOptionProvider)?
+                .unsafeGetSocketOption(level: SocketOptionLevel(SOL_SOCKET), name: SocketOptionName(SO_PEERCRED))
+            guard let caller = try? await asked?.get(), caller.pid != getpid() else { return nil }
+            number = caller.uid
+        } else {
+            let owner = channel.remoteAddress?.withSockAddr { from, _ in
+                ours.withSockAddr { to, _ in wolfscale_socket_owner(from, to) }
+            }
+            guard let owner, let number = uid_t(exactly: owner) else { return nil }
+            self.number = number
         }
-        return nil
     }
 
-    /// Files of the kernel have no size, and Foundation reads the beginning of a long one only.
-    static func contents(_ path: String) -> String {
-        guard let file = fopen(path, "re") else { return "" }
-        defer { fclose(file) }
-        var bytes: [UInt8] = []
-        var part = [UInt8](repeating: 0, count: 1 << 16)
-        while case let count = fread(&part, 1, part.count, file), count > 0 { bytes += part[..<count] }
-        return String(decoding: bytes, as: UTF8.self)
-    }
+    /// Root and the agent's own user can read all its secrets anyway.
+    var ownsAgent: Bool { number == 0 || number == geteuid() }
 
-    /// Both ends lie on this machine, so the ports suffice.
-    static func user(in table: String, from theirs: Int, to ours: Int) -> UInt32? {
-        for line in table.split(separator: "\n").dropFirst() {
-            let fields = line.split(separator: " ")
-            guard fields.count > 7, port(fields[1]) == theirs, port(fields[2]) == ours else { continue }
-            return UInt32(fields[7])
+    var name: String {
+        var entry = passwd()
+        var found: UnsafeMutablePointer<passwd>?
+        return withUnsafeTemporaryAllocation(of: CChar.self, capacity: 4_096) { room in
+            guard let start = room.baseAddress, getpwuid_r(number, &entry, start, room.count, &found) == 0, found != nil
+            else { return "\(number)" }
+            return String(cString: entry.pw_name)
         }
-        return nil
     }
-
-    private static func port(_ address: Substring) -> Int? { Int(address.suffix(4), radix: 16) }
 }

@@ -20,6 +20,7 @@ public final class MemberPasses: Sendable {
     private struct Key {
         var epoch: UInt64
         var bytes: [UInt8]
+        var isLinked: Bool
     }
 
     /// A key is renewed after so many seconds, and taken for as long again.
@@ -46,13 +47,15 @@ public final class MemberPasses: Sendable {
         return "\(epoch) " + Hexadecimal.text(key(of: member, epoch: epoch))
     }
 
-    /// - Parameter key: nil from a member that runs an earlier release.
-    public func received(_ key: String?, from member: UInt16) {
+    /// - Parameters:
+    ///   - key: nil from a member that runs an earlier release.
+    ///   - isLinked: whether it takes requests over the members' links.
+    public func received(_ key: String?, from member: UInt16, isLinked: Bool = false) {
         let parts = key?.split(separator: " ") ?? []
         let known =
             parts.count == 2
             ? UInt64(parts[0]).flatMap { epoch in
-                Hexadecimal.bytes(parts[1]).map { Key(epoch: epoch, bytes: $0) }
+                Hexadecimal.bytes(parts[1]).map { Key(epoch: epoch, bytes: $0, isLinked: isLinked) }
             } : nil
         state.withLock { state in
             state.keys[member] = known
@@ -75,6 +78,8 @@ public final class MemberPasses: Sendable {
     /// Whether a request may come, or go to `member`, with the common secret alone.
     var hasEarlierMembers: Bool { state.withLock { !$0.earlier.isDisjoint(with: $0.members) } }
     func isEarlier(_ member: UInt16) -> Bool { state.withLock { $0.earlier.contains(member) } }
+
+    public func isLinked(_ member: UInt16) -> Bool { state.withLock { $0.keys[member]?.isLinked == true } }
 
     /// Nil while `member` has not told its key.
     func proof(for request: String, to member: UInt16) -> String? {

@@ -2,16 +2,19 @@ import NIOCore
 
 /// From where a request comes, as far as access is concerned.
 enum PeerAddress: Sendable, Hashable {
-    /// This machine: 127.0.0.0/8, ::1, or a socket file.
+    /// This machine: 127.0.0.0/8 or ::1.
     case loopback
+    /// Root or the agent's user, at the agent's socket.
+    case owner
+    /// A reverse proxy on this machine, which asks for somebody else.
+    case webServer
     /// Anywhere else, or unknown.
     case elsewhere
 
     init(_ address: SocketAddress?) {
         switch address {
         case .v4, .v6: self = PeerAddress.isLoopback(address?.ipAddress ?? "") ? .loopback : .elsewhere
-        case .unixDomainSocket: self = .loopback
-        case nil: self = .elsewhere
+        case .unixDomainSocket, nil: self = .elsewhere
         }
     }
 

@@ -6,13 +6,15 @@ enum Principal: Sendable, Hashable {
     case secret
     /// Somebody on this machine, without a token.
     case loopback
+    /// Root or the agent's user, at the agent's socket.
+    case owner
     /// Another member, which has checked whose it is.
     case member
 
     var role: APIRole {
         switch self {
         case .token(_, let role): role
-        case .secret, .loopback, .member: .admin
+        case .secret, .loopback, .owner, .member: .admin
         }
     }
 
@@ -22,6 +24,7 @@ enum Principal: Sendable, Hashable {
         case .token(let name, _): name
         case .secret: "api.token_file"
         case .loopback: "loopback"
+        case .owner: "socket"
         case .member: "member"
         }
     }

@@ -9,7 +9,7 @@ struct HealthRoutes {
 
     func add(to router: Router<APIContext>) {
         router.get("/health") { request, context in
-            Self.answer(await cluster.health(), showsReason: policy.mayRead(request, context))
+            Self.answer(await cluster.health(), showsReason: await policy.mayRead(request, context))
         }
         // One endpoint with ?endpoint=host:port, all of them without: 200 when a healthy one is among them.
         router.get("/health/galera") { request, context in
@@ -22,7 +22,7 @@ struct HealthRoutes {
                     wanted.map { "No Galera endpoint \($0) is configured." }
                         ?? "This node bridges no Galera cluster.")
             }
-            if !policy.mayRead(request, context) {
+            if await !policy.mayRead(request, context) {
                 for index in endpoints.indices { endpoints[index].reason = nil }
             }
             let isHealthy = endpoints.contains(where: \.healthy)
@@ -41,8 +41,10 @@ struct HealthRoutes {
 }
 
 extension AccessPolicy {
-    func mayRead(_ request: Request, _ context: APIContext) -> Bool {
-        refusal(.read, peer: context.peer, authority: request.head.authority, headers: request.headers) == nil
+    func mayRead(_ request: Request, _ context: APIContext) async -> Bool {
+        var context = context
+        await context.identifyCaller(of: request)
+        return refusal(.read, peer: context.peer, authority: request.head.authority, headers: request.headers) == nil
     }
 }
 

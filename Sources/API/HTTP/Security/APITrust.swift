@@ -30,6 +30,7 @@ public final class APITrust: Sendable {
     }
 
     public var current: TLSConfiguration { configuration.withLock { $0 } }
+    var context: NIOSSLContext { get throws { try NIOSSLContext(configuration: current) } }
 
     private static func make(_ roots: Roots) throws(APISecurity.Failure) -> TLSConfiguration {
         var configuration = TLSConfiguration.makeClientConfiguration()

@@ -57,7 +57,7 @@ public struct StandaloneAPI: Service, CustomStringConvertible {
         let allowed = AllowedMethods()
         router.add(middleware: ProblemMiddleware(allowed: allowed))
         router.get("/health") { [proxy] request, context in
-            HealthRoutes.answer(await proxy.health(), showsReason: policy.mayRead(request, context))
+            HealthRoutes.answer(await proxy.health(), showsReason: await policy.mayRead(request, context))
         }
         let reading = router.group("").add(
             middleware: AccessMiddleware(policy: policy, act: .read, audit: AccessAudit(), limiter: nil))

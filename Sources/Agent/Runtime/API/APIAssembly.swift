@@ -2,6 +2,7 @@ import API
 import ClusterCore
 import Logging
 import MariaDBClient
+import NIOCore
 import NIOPosix
 import Proxy
 import ReplicatedLog
@@ -22,6 +23,10 @@ struct APIAssembly {
             loopbackRole: configuration.loopbackRole, clusterSecret: APIToken(secret),
             nodeID: node.identity.nodeID, writeTimeout: .milliseconds(configuration.api.writeTimeoutMs))
         settings.tokens = node.apiTokens.directory
+        settings.socket = configuration.apiSocket
+        settings.members = { [network = node.network] member, loop, setup in
+            network.openTunnel(to: NodeNumber(member), on: loop, for: .api, initializer: setup) { _, _ in }
+        }
         settings.passes = node.passes
         settings.requestsPerSecond = configuration.api.rateLimitPerSecond
         if let certificates = node.apiCertificates {

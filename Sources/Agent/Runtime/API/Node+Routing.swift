@@ -26,8 +26,10 @@ extension Node {
         guard let leader = raft.leader.flatMap({ raft.membership[$0] }) else {
             return .nobody("the cluster has no leader at the moment")
         }
-        return leader.api.isEmpty ? .nobody("the leader \(leader.id) has no HTTP API") : .leader(leader)
+        return hasAPI(leader) ? .leader(leader) : .nobody("the leader \(leader.id) has no HTTP API")
     }
+
+    private func hasAPI(_ member: Member) -> Bool { !member.api.isEmpty || passes.isLinked(member.number.rawValue) }
 
     /// Where administration goes: unlike a write it needs no writable database.
     var leaderAPI: WriteTarget {
@@ -36,7 +38,7 @@ extension Node {
         guard let leader = raft.leader.flatMap({ raft.membership[$0] }) else {
             return .nobody("the cluster has no leader at the moment")
         }
-        guard !leader.api.isEmpty else {
+        guard hasAPI(leader) else {
             return .nobody(
                 "only the leader can do that, and it has no HTTP API for other hosts: run this on \(leader.id)")
         }

@@ -67,6 +67,8 @@ struct PeerReport: Codable, Sendable {
     var software: MemberSoftware?
     /// For the receiver's requests to the sender's HTTP API; another one for each member.
     var apiKey: String?
+    /// Whether its HTTP API takes requests over the members' links.
+    var apiByLink: Bool?
     /// Members whose key was stolen, and since when only newer certificates count.
     var renewedKeys: [String: Date]?
     /// What happened to the cluster lately.
@@ -111,7 +113,7 @@ extension Node {
             eraStart: eraStart,
             canMakeBackups: canMakeBackups, backupKeeper: chosenForBackups, backup: backups?.report,
             verification: consensus.raft.role == .leader ? verificationStatus : nil, backupAskedMs: backupRequestedMs,
-            traffic: ownTraffic, software: ownSoftware,
+            traffic: ownTraffic, software: ownSoftware, apiByLink: configuration.apiSocket != nil,
             renewedKeys: removedMembers.renewed,
             story: story.lines)
     }
@@ -145,7 +147,7 @@ extension Node {
             reports[peer] = received
             story.heard(received.content.story ?? [])
             story.saw(received.content.database, of: peer, at: received.at)
-            passes.received(received.content.apiKey, from: peer.rawValue)
+            passes.received(received.content.apiKey, from: peer.rawValue, isLinked: received.content.apiByLink == true)
             lastHeard[peer] = received.at
             if let renewed = received.content.renewedKeys { learn(renewedKeys: renewed) }
             if let pause = received.content.pause { take(pause) }

@@ -25,14 +25,17 @@ struct TunnelDialler: BackendDialler {
 }
 
 extension Node {
-    nonisolated func peerNetwork(_ network: PeerNetwork, databaseFor hello: PeerHello) -> TunnelTarget {
+    nonisolated func peerNetwork(_ network: PeerNetwork, tunnelFor hello: PeerHello) -> TunnelTarget {
         NodeLoop.assumeIsolated {
-            guard configuration.proxy.tunnel else {
-                return .refused("proxy.tunnel is off at \(identity.nodeID); set it on all members")
-            }
             // A node that has just joined lets members' lines in before it knows who they are; its database has time.
             guard let number = hello.number, consensus.raft.membership[number] != nil else {
                 return .refused("\(identity.nodeID) does not know \(hello.id) as a member")
+            }
+            if hello.purpose == .api {
+                return configuration.apiSocket.map { .socketFile($0) } ?? .refused("\(identity.nodeID) has no HTTP API")
+            }
+            guard configuration.proxy.tunnel else {
+                return .refused("proxy.tunnel is off at \(identity.nodeID); set it on all members")
             }
             if let bridge {
                 guard let node = bridge.site.chosen else {

@@ -1,0 +1,153 @@
+import Foundation
+import NIOCore
+import NIOHTTP1
+import NIOPosix
+import NIOSSL
+import Synchronization
+
+/// Calls an agent's API: for commands, for standalone proxies, and for members that pass a request on. It keeps connections for the next
+/// call, and never sends anything twice.
+public final class APICaller: Sendable {
+    public enum Place: Sendable, Hashable {
+        /// `http://host:port` or `https://host:port`.
+        case url(String)
+        /// The socket of the agent on this machine.
+        case socket(String)
+        /// Over the link to that member.
+        case member(UInt16)
+    }
+
+    public enum Failure: Error, Sendable, Equatable, CustomStringConvertible {
+        /// Nothing was sent.
+        case unreachable(String)
+        /// Nothing was sent: TLS did not begin.
+        case untrusted(String)
+        /// The request may have been carried out, as in the next case.
+        case timedOut
+        case lost(String)
+
+        public var description: String {
+            switch self {
+            case .unreachable(let reason), .untrusted(let reason), .lost(let reason): reason
+            case .timedOut: "no answer in time"
+            }
+        }
+    }
+
+    public struct Request: Sendable {
+        var head: HTTPRequestHead
+        var body: ByteBuffer
+
+        /// - Parameter headers: those without a value are left out.
+        public init(_ method: String, _ path: String, headers: [String: String?], body: ByteBuffer = ByteBuffer()) {
+            head = HTTPRequestHead(version: .http1_1, method: HTTPMethod(rawValue: method), uri: path)
+            for case (let name, let value?) in headers { head.headers.add(name: name, value: value) }
+            head.headers.add(name: "content-length", value: "\(body.readableBytes)")
+            self.body = body
+        }
+    }
+
+    /// Adds the handlers of a new connection.
+    public typealias Setup = @Sendable (any Channel) -> EventLoopFuture<Void>
+    public typealias MemberDialler = @Sendable (UInt16, any EventLoop, @escaping Setup) -> EventLoopFuture<any Channel>
+
+    private let group: any EventLoopGroup
+    private let trust: APITrust?
+    private let members: MemberDialler?
+    private let connectTimeout: TimeAmount
+    private let idle = Mutex<[Place: [any Channel]]>([:])
+    /// For each place.
+    private static let idleMax = 64
+
+    public init(
+        on group: any EventLoopGroup = MultiThreadedEventLoopGroup.singleton, trust: APITrust?,
+        members: MemberDialler? = nil, connectTimeout: Duration
+    ) {
+        self.group = group
+        self.trust = trust
+        self.members = members
+        self.connectTimeout = TimeAmount(connectTimeout)
+    }
+
+    deinit { for channel in idle.withLock({ Array($0.values.joined()) }) { channel.close(promise: nil) } }
+
+    /// The whole answer.
+    public func call(
+        _ request: Request, at place: Place, timeout: Duration, bytesMax: Int
+    ) async throws(Failure) -> (head: HTTPResponseHead, body: ByteBuffer) {
+        let answer = try await begin(request, at: place, limit: .untilEnd(.now() + TimeAmount(timeout)))
+        do { return (answer.head, try await answer.body.collect(upTo: bytesMax)) } catch {
+            throw error as? Failure ?? .lost("\(error)")
+        }
+    }
+
+    /// The body comes as quickly as it is read. If it is dropped, the other side notices.
+    func begin(
+        _ request: Request, at place: Place, limit: ExchangeHandler.TimeLimit
+    ) async throws(Failure) -> ExchangeHandler.Answer {
+        var request = request
+        request.head.headers.add(name: "host", value: place.authority)
+        let channel = try await connection(to: place)
+        let exchange = ExchangeHandler.Exchange(request: request, limit: limit) { [weak self] in
+            if self?.keep(channel, for: place) != true { channel.close(promise: nil) }
+        }
+        do {
+            return try await withTaskCancellationHandler {
+                try await ExchangeHandler.begin(exchange, on: channel).get()
+            } onCancel: {
+                channel.close(promise: nil)
+            }
+        } catch { throw error as? Failure ?? .unreachable("the connection was closed") }
+    }
+
+    private func keep(_ channel: any Channel, for place: Place) -> Bool {
+        idle.withLock { idle in
+            idle[place]?.removeAll { !$0.isActive }
+            guard idle[place, default: []].count < Self.idleMax else { return false }
+            idle[place, default: []].append(channel)
+            return true
+        }
+    }
+
+    private func connection(to place: Place) async throws(Failure) -> any Channel {
+        while let channel = idle.withLock({ $0[place]?.popLast() }) { if channel.isActive { return channel } }
+        do { return try await connect(to: place).get() } catch { throw .unreachable("\(error)") }
+    }
+
+    private func connect(to place: Place) throws -> EventLoopFuture<any Channel> {
+        let bootstrap = ClientBootstrap(group: group).connectTimeout(connectTimeout)
+        switch place {
+        case .socket(let path): return bootstrap.channelInitializer(Self.setup()).connect(unixDomainSocketPath: path)
+        case .member(let number):
+            guard let members else { throw Failure.unreachable("there is no link to that member") }
+            return members(number, group.next(), Self.setup())
+        case .url(let text):
+            guard let url = URL(string: text), let host = url.host(percentEncoded: false) else {
+                throw Failure.unreachable("\(text) is no address")
+            }
+            let tls = url.scheme == "https" ? try (trust ?? APITrust(.system)).context : nil
+            // A certificate is compared with an address by itself.
+            let isAddress = host.contains(":") || host.allSatisfy { $0.isNumber || $0 == "." }
+            return bootstrap.channelInitializer(Self.setup(tls, name: isAddress ? nil : host))
+                .connect(host: host, port: url.port ?? (tls == nil ? 80 : 443))
+        }
+    }
+
+    private static func setup(_ tls: NIOSSLContext? = nil, name: String? = nil) -> Setup {
+        { channel in
+            channel.eventLoop.makeCompletedFuture {
+                let pipeline = channel.pipeline.syncOperations
+                if let tls { try pipeline.addHandler(NIOSSLClientHandler(context: tls, serverHostname: name)) }
+                try pipeline.addHTTPClientHandlers()
+                try pipeline.addHandler(ExchangeHandler(awaitsTLS: tls != nil))
+            }
+        }
+    }
+}
+
+extension APICaller.Place {
+    fileprivate var authority: String {
+        guard case .url(let text) = self else { return "localhost" }
+        return String(text.split(separator: "/").dropFirst().first ?? "")
+    }
+}

@@ -1,0 +1,132 @@
+import NIOCore
+import NIOHTTP1
+import NIOTLS
+import Synchronization
+
+/// One connection of an ``APICaller``: a request and its answer, one after the other. Confined to the channel's event loop.
+final class ExchangeHandler: ChannelInboundHandler {
+    typealias InboundIn = HTTPClientResponsePart
+    typealias OutboundOut = HTTPClientRequestPart
+    typealias Body = NIOThrowingAsyncSequenceProducer<
+        ByteBuffer, any Error, NIOAsyncSequenceProducerBackPressureStrategies.HighLowWatermark, BodyReader
+    >
+
+    enum TimeLimit: Sendable {
+        case untilHead(NIODeadline)
+        case untilEnd(NIODeadline)
+    }
+
+    struct Exchange: Sendable {
+        var request: APICaller.Request
+        var limit: TimeLimit
+        /// Called when the connection can take the next one.
+        var done: @Sendable () -> Void
+    }
+
+    struct Answer: Sendable {
+        var head: HTTPResponseHead
+        var body: Body
+    }
+
+    private enum State {
+        case idle
+        case asked(Exchange, EventLoopPromise<Answer>)
+        case reading(Exchange, Body.Source, BodyReader, keepsAlive: Bool)
+    }
+
+    private var state = State.idle
+    private var awaitsTLS: Bool
+    private var timer: Scheduled<Void>?
+    /// Shorter than the server's, so that no request meets a connection that is being closed.
+    private static let idleTimeout = TimeAmount.seconds(60)
+
+    init(awaitsTLS: Bool) { self.awaitsTLS = awaitsTLS }
+
+    static func begin(_ exchange: Exchange, on channel: any Channel) -> EventLoopFuture<Answer> {
+        channel.eventLoop.submit {
+            guard channel.isActive else { throw ChannelError.alreadyClosed }
+            return try channel.pipeline.syncOperations.handler(type: ExchangeHandler.self).send(exchange, channel)
+        }.flatMap { $0 }
+    }
+
+    private func send(_ exchange: Exchange, _ channel: any Channel) -> EventLoopFuture<Answer> {
+        let promise = channel.eventLoop.makePromise(of: Answer.self)
+        state = .asked(exchange, promise)
+        switch exchange.limit {
+        case .untilHead(let deadline), .untilEnd(let deadline): end(channel, at: deadline)
+        }
+        channel.write(OutboundOut.head(exchange.request.head), promise: nil)
+        channel.write(OutboundOut.body(.byteBuffer(exchange.request.body)), promise: nil)
+        channel.writeAndFlush(OutboundOut.end(nil), promise: nil)
+        return promise.futureResult
+    }
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        switch (unwrapInboundIn(data), state) {
+        case (.head(let head), .asked(let exchange, let promise)):
+            if case .untilHead = exchange.limit { timer?.cancel() }
+            let reader = BodyReader(context.channel)
+            let body = Body.makeSequence(
+                backPressureStrategy: .init(lowWatermark: 2, highWatermark: 8), finishOnDeinit: false, delegate: reader)
+            state = .reading(exchange, body.source, reader, keepsAlive: head.isKeepAlive)
+            promise.succeed(Answer(head: head, body: body.sequence))
+        case (.body(let bytes), .reading(_, let source, let reader, _)):
+            if source.yield(bytes) == .stopProducing { reader.pause() }
+        case (.end, .reading(let exchange, let source, let reader, let keepsAlive)):
+            state = .idle
+            reader.complete()
+            end(context.channel, at: .now() + Self.idleTimeout)
+            if keepsAlive { exchange.done() } else { context.close(promise: nil) }
+            source.finish()
+        case (.head, _), (.body, _), (.end, _): fail(context.channel, .lost("an answer came that nobody asked for"))
+        }
+    }
+
+    func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
+        if case .handshakeCompleted? = event as? TLSUserEvent { awaitsTLS = false }
+    }
+
+    func errorCaught(context: ChannelHandlerContext, error: any Error) { fail(context.channel, .lost("\(error)")) }
+    func channelInactive(context: ChannelHandlerContext) { fail(context.channel, .lost("the connection was closed")) }
+
+    private func end(_ channel: any Channel, at deadline: NIODeadline) {
+        timer?.cancel()
+        timer = channel.eventLoop.assumeIsolated().scheduleTask(deadline: deadline) { self.fail(channel, .timedOut) }
+    }
+
+    private func fail(_ channel: any Channel, _ failure: APICaller.Failure) {
+        let before = state
+        state = .idle
+        timer?.cancel()
+        timer = nil
+        switch before {
+        case .idle: break
+        case .asked(_, let promise): promise.fail(awaitsTLS ? APICaller.Failure.untrusted("\(failure)") : failure)
+        case .reading(_, let source, _, _): source.finish(failure)
+        }
+        channel.close(promise: nil)
+    }
+}
+
+/// Lets a connection read as quickly as one answer's body is taken.
+final class BodyReader: NIOAsyncSequenceProducerDelegate {
+    private let channel: any Channel
+    /// From then on, the connection belongs to another exchange.
+    private let isComplete = Atomic(false)
+
+    fileprivate init(_ channel: any Channel) { self.channel = channel }
+
+    fileprivate func pause() { _ = channel.setOption(.autoRead, value: false) }
+
+    fileprivate func complete() {
+        isComplete.store(true, ordering: .relaxed)
+        _ = channel.setOption(.autoRead, value: true)
+    }
+
+    func produceMore() { whileIncomplete { _ = $0.setOption(.autoRead, value: true) } }
+    func didTerminate() { whileIncomplete { $0.close(promise: nil) } }
+
+    private func whileIncomplete(_ work: @escaping @Sendable (any Channel) -> Void) {
+        channel.eventLoop.execute { [self] in if !isComplete.load(ordering: .relaxed) { work(channel) } }
+    }
+}
