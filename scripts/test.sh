@@ -22,6 +22,7 @@ need_nginx || say "nginx could not be fetched; its test is passed over"
 
 say "style"
 swift format lint --strict --recursive --parallel Package.swift Sources Tests
+scripts/structure.py
 shellcheck -x scripts/*.sh scripts/lib/*.sh topologies/*/*.sh
 # Of Debian's package prometheus, which also starts a server: so it is used where it is, and not installed.
 if command -v promtool >/dev/null; then promtool test rules dashboards/alerts.test.yml; fi

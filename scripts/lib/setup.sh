@@ -92,9 +92,31 @@ need_minio() {
 # Builds in release mode; the tests use the same build, so that there is one.
 build() {
     say "building (release; the first time takes several minutes)"
-    # The exit status is that of the build, whatever the filter finds.
-    swift build --package-path "$root" -c release "$@" \
-        > >(grep --line-buffered -vE '^\[[0-9]+/[0-9]+\] (Compiling|Write|Emitting|Planning)|found 1 file|CMakeLists|unhandled') 2>&1
+    swift build --package-path "$root" -c release "$@" 2>&1 | show_progress
+    return "${PIPESTATUS[0]}"
+}
+
+# Passes a build's messages on. Instead of its many steps, says every five seconds which one it has reached.
+show_progress() {
+    local line='' part step=starting begun=$SECONDS said=$SECONDS
+    while :; do
+        if IFS= read -r -t 1 part; then
+            line+=$part
+            case $line in
+            \[[0-9]*/[0-9]*\]\ *) step=$line ;;
+            *'found 1 file'* | *CMakeLists* | *unhandled*) ;;
+            *) printf '%s\n' "$line" ;;
+            esac
+            line=
+        elif [ $? -gt 128 ]; then
+            line+=$part
+        else
+            return 0
+        fi
+        [ $((SECONDS - said)) -ge 5 ] || continue
+        said=$SECONDS
+        printf '   %d:%02d %s\n' $(((said - begun) / 60)) $(((said - begun) % 60)) "$step"
+    done
 }
 
 # Where the programs are: beside WOLFSCALE_BINARY if that is set.

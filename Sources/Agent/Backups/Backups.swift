@@ -13,7 +13,10 @@ import WANLink
 /// Makes backups while it is this member's turn: a copy of the data now and then, and the log all the time.
 @NodeLoop
 final class Backups {
-    private unowned let node: Node
+    private let context: NodeContext
+    private let driver: DatabaseDriver
+    private let copies: CopyServer
+    private let rota: BackupRota
     let schedule: BackupSchedule
     private let threads: NIOThreadPool
     private let logger: Logger
@@ -27,8 +30,8 @@ final class Backups {
     private var logged: LSN?
     /// Where the copy begins that is being made.
     private var copyingFrom: LSN?
-    /// The request of an administrator that the last copy has answered.
-    private var answered = Date.distantPast
+    /// The requests of administrators that the last copy has answered.
+    private var answered: Set<Int64> = []
     private let trial: BackupTrial
     private var trying: Task<Void, Never>?
     /// What could be tried, and when one was last good.
@@ -53,19 +56,28 @@ final class Backups {
     private var nextLookAt = ContinuousClock.now
 
     /// Nil when no destination is configured.
-    init?(_ node: Node, threads: NIOThreadPool) {
-        guard node.configuration.backup.destination != nil,
-            let schedule = BackupSchedule(node.configuration.backup.schedule)
+    init?(_ context: NodeContext, _ driver: DatabaseDriver, _ copies: CopyServer, _ rota: BackupRota) {
+        guard context.configuration.backup.destination != nil,
+            let schedule = BackupSchedule(context.configuration.backup.schedule)
         else { return nil }
-        self.node = node
+        self.context = context
+        self.driver = driver
         self.schedule = schedule
-        self.threads = threads
-        logger = node.logger
-        trial = BackupTrial(node.configuration, logger: node.logger)
+        self.copies = copies
+        self.rota = rota
+        threads = context.consensus.threads
+        logger = context.logger
+        trial = BackupTrial(context.configuration, logger: context.logger)
+    }
+
+    /// Whether this member's database is fit for a copy.
+    var isAble: Bool {
+        let follows = driver.role.state == .replica && !context.isLeftBehind && driver.stoppedAt == nil
+        return driver.deviation == nil && (driver.isPrimary || follows)
     }
 
     func start() {
-        let interval = Duration.seconds(node.configuration.backup.logIntervalSeconds)
+        let interval = Duration.seconds(context.configuration.backup.logIntervalSeconds)
         loop = Task {
             while !Task.isCancelled {
                 // Often enough to notice an administrator's request; the log is stored at its own pace.
@@ -84,7 +96,7 @@ final class Backups {
     private var nextLogAt = ContinuousClock.now
 
     private func turn(_ interval: Duration) async {
-        guard node.makesBackups else {
+        guard rota.isOwnTurn else {
             copying?.cancel()
             trial.stop()
             candidate = nil
@@ -104,10 +116,10 @@ final class Backups {
 
     /// The leader has better things to do, unless it is alone.
     private func tryIfDue() {
-        guard trying == nil, copying == nil, let candidate, !node.isPrimary || node.isOnlyDatabase else { return }
+        guard trying == nil, copying == nil, let candidate, !driver.isPrimary || context.isOnlyDatabase else { return }
         trying = Task {
-            let hasTried = await trial.runIfDue(candidate.newest, proven: candidate.proven) { [node] in
-                node.record("backup", $0)
+            let hasTried = await trial.runIfDue(candidate.newest, proven: candidate.proven) { [context] in
+                context.record("backup", $0)
             }
             if hasTried { catalog = nil }
             trying = nil
@@ -116,8 +128,8 @@ final class Backups {
 
     private func openCatalog() async throws -> BackupCatalog {
         if let catalog, copying != nil || ContinuousClock.now < nextLookAt { return catalog }
-        let (configuration, identity) = (node.configuration, node.identity)
-        let (era, state, isAsked) = (node.consensus.raft.term.era, node.store, node.backupAskedAt != nil)
+        let (configuration, identity) = (context.configuration, context.identity)
+        let (era, state, isAsked) = (context.consensus.raft.term.era, context.store, !rota.requests.isEmpty)
         let (opened, copies, pieces, intervals, proof) = try await BlockingThread.run("backup") {
             let catalog = try configuration.openBackups()
             let destination = configuration.backup.destination.flatMap { $0.hasPrefix("s3://") ? nil : $0 }
@@ -143,7 +155,7 @@ final class Backups {
         candidate = interval.flatMap { $0.chain.copies.last }.map { ($0, proof?.at) }
         status.provenAt = proof?.at.formatted(.iso8601)
         logged =
-            LogPiece.continuation(of: pieces, from: present.map(\.position.lsn), log: node.consensus.log.first)
+            LogPiece.continuation(of: pieces, from: present.map(\.position.lsn), log: context.consensus.log.first)
             ?? copyingFrom
         catalog = opened
         nextLookAt = .now + Self.lookInterval
@@ -160,7 +172,7 @@ final class Backups {
         let reason = "\(error)"
         if status.failure != reason {
             logger.error("cannot make a backup: \(reason). The agent tries again")
-            node.record("backup", reason)
+            context.record("backup", reason)
         }
         status.failure = reason
     }
@@ -170,10 +182,10 @@ final class Backups {
     private func storeLog(in catalog: BackupCatalog) async throws {
         guard var end = logged else { return }
         let now = Date()
-        let log = node.consensus.log
-        let committed = node.consensus.raft.committed
+        let log = context.consensus.log
+        let committed = context.consensus.raft.committed
         // With nothing under way, nothing older can still come from a leader that is heard of.
-        let isQuiet = log.last <= committed && node.consensus.raft.leader != nil
+        let isQuiet = log.last <= committed && context.consensus.raft.leader != nil
         var lastWrite: Date?
         while end < committed {
             let (from, threads) = (end.next, threads)
@@ -190,7 +202,7 @@ final class Backups {
                 return
             }
             guard let last = batches.last?.last else { break }
-            let piece = LogPiece(era: node.consensus.raft.term.era, first: from, last: last)
+            let piece = LogPiece(era: context.consensus.raft.term.era, first: from, last: last)
             try await BlockingThread.run("backup") {
                 try catalog.put(piece, batches.flatMap { Array($0.bytes.readableBytesView) })
             }
@@ -201,7 +213,7 @@ final class Backups {
         }
         if isQuiet, end == committed {
             let time = now.addingTimeInterval(-(silenceMax / .seconds(1)))
-            let stored = StoredLogEnd(era: node.consensus.raft.term.era, lsn: end, time: time)
+            let stored = StoredLogEnd(era: context.consensus.raft.term.era, lsn: end, time: time)
             try await BlockingThread.run("backup") { try catalog.put(stored) }
             lastWrite = max(lastWrite ?? time, time)
         }
@@ -216,7 +228,7 @@ final class Backups {
 
     /// For so long a member may follow a leader that is silent, and their clocks may differ by a second.
     private var silenceMax: Duration {
-        .milliseconds(node.configuration.cluster.electionTimeoutMaxMs) + .seconds(1)
+        .milliseconds(context.configuration.cluster.electionTimeoutMaxMs) + .seconds(1)
     }
 
     /// Without the log that was written meanwhile, a copy is no backup. The loop stores it.
@@ -231,7 +243,7 @@ final class Backups {
         guard copying == nil else { return false }
         let last = newest.flatMap { BackupRecord.time(of: $0) }
         // A person does not wait for the end of the pause.
-        if let asked = node.backupAskedAt, asked > max(last ?? .distantPast, answered) { return true }
+        if !rota.requests.isSubset(of: answered) { return true }
         guard ContinuousClock.now >= notBefore else { return false }
         return schedule.isDue(last: last, now: Date())
     }
@@ -239,11 +251,11 @@ final class Backups {
     private func beginCopy(in catalog: BackupCatalog) {
         copyProgress = CopyProgress()
         // Whoever asked looks at the status now, and must not find an old failure.
-        if let asked = node.backupAskedAt, asked > answered { (answered, status.failure) = (asked, nil) }
+        if !rota.requests.isSubset(of: answered) { (answered, status.failure) = (rota.requests, nil) }
         copying = Task {
             do {
                 let record = try await copy(into: catalog)
-                failedCopies = 0
+                (failedCopies, answered) = (0, rota.requests)
                 newest = record.id
                 (status.lastCopy, status.failure) = (record.id, nil)
                 // How far the log reaches from this copy on is looked up.
@@ -252,7 +264,7 @@ final class Backups {
                 logger.notice(
                     "the backup is complete",
                     metadata: ["id": "\(record.id)", "stored_mb": "\(record.storedBytes >> 20)"])
-                node.record("backup", "copy \(record.id), \(record.storedBytes >> 20) MB")
+                context.record("backup", "copy \(record.id), \(record.storedBytes >> 20) MB")
             } catch {
                 notBefore = .now + Self.pauseBeforeCopy(failedCopies)
                 failedCopies += 1
@@ -264,9 +276,9 @@ final class Backups {
     }
 
     private func copy(into catalog: BackupCatalog) async throws -> BackupRecord {
-        let (log, threads, configuration) = (node.consensus.log, threads, node.configuration)
+        let (log, threads, configuration) = (context.consensus.log, threads, context.configuration)
         let id = BackupRecord.id(at: Date())
-        let committed = node.consensus.raft.committed
+        let committed = context.consensus.raft.committed
         let (start, term, state) = try await threads.runIfActive {
             let start = try log.start(ofCopyAt: committed)
             return (start, log.term(at: start), try log.state(through: start))
@@ -279,12 +291,7 @@ final class Backups {
         logger.notice("copying the database to the backup destination", metadata: ["id": "\(id)"])
         let line: Descriptor
         let isSpooled = await hasRoomForSpool()
-        let stream = node.copies.open(for: "the backups") { [node] request in
-            var source = try await node.copySource(for: request)
-            source.isSpooled = source.isSpooled || isSpooled
-            return source
-        }
-        switch stream {
+        switch copies.open(for: "the backups", isSpooled: isSpooled) {
         case .socket(let number): line = Descriptor(number)
         case .refused(let reason): throw BackupError(reason)
         }
@@ -302,7 +309,7 @@ final class Backups {
             retry.cancel()
             line.shutDown()
         }
-        let end = node.consensus.raft.committed
+        let end = context.consensus.raft.committed
         try await storeLog(through: end)
         let (endState, endTime) = try await threads.runIfActive {
             (try log.state(through: end), end < log.first ? nil : try log.read(from: end, bytesMax: 1).first?.time)
@@ -310,8 +317,8 @@ final class Backups {
         let record = BackupRecord(
             id: id, position: LogPosition(lsn: start, term: term), state: state, end: end, endState: endState,
             finishedAt: Date(), endTime: endTime, content: content,
-            version: node.driver?.monitor?.observation?.versionText ?? "",
-            node: node.identity.nodeID)
+            version: driver.monitor?.observation?.versionText ?? "",
+            node: context.identity.nodeID)
         try await BlockingThread.run("backup") {
             try catalog.finish(record)
             try catalog.removeOld(keep: configuration.backup.keep, current: id)
@@ -324,7 +331,7 @@ final class Backups {
     private static let patienceWithoutSpool = Duration.seconds(300)
 
     private func hasRoomForSpool() async -> Bool {
-        let paths = ServerPaths(dataDirectory: node.configuration.node.dataDirectory)
+        let paths = ServerPaths(dataDirectory: context.configuration.node.dataDirectory)
         do {
             return try await BlockingThread.run("backup") {
                 let disk = try DiskSpace(of: paths.run)
@@ -338,9 +345,9 @@ final class Backups {
     /// For `/status` and the other members.
     var report: BackupStatus? {
         // Before it has looked at the store it does not know the copies of the member before it.
-        guard node.makesBackups, catalog != nil || newest != nil || status.failure != nil else { return nil }
+        guard rota.isOwnTurn, catalog != nil || newest != nil || status.failure != nil else { return nil }
         var report = status
-        report.member = node.identity.nodeID
+        report.member = context.identity.nodeID
         report.proofFailure = trial.failure
         if copying != nil {
             report.copyingMB = copyProgress.bytes >> 20

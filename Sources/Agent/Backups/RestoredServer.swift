@@ -58,7 +58,7 @@ struct ScratchRestore {
 
     /// - Returns: a session there.
     func run(to point: RestorePoint, _ say: @escaping (String) -> Void) async throws -> SQLSession {
-        let configuration = try RestoreCommand.scratch(server.folder, serverOptions)
+        let configuration = try Configuration.scratch(server.folder, serverOptions)
         say("unpacking the copy \(point.copy.id)")
         try Restore(catalog: catalog, configuration: configuration, logger: logger, progress: say).run(to: point)
         try ConfigurationTemplate.render(configuration.scratchValues).write(
@@ -94,5 +94,23 @@ extension Configuration {
             "proxy.enabled": .boolean(false), "log.level": .text("warning"),
             "database.server_options": .list(database.serverOptions),
         ]
+    }
+}
+
+extension Configuration {
+    /// A node that nobody else can reach.
+    static func scratch(_ directory: String?, _ serverOptions: [String]) throws -> Configuration {
+        guard let directory else { throw CommandFailure("--inspect needs --data-dir DIRECTORY, an empty one") }
+        var configuration = Configuration()
+        configuration.node.id = "restored"
+        configuration.node.bindAddress = "127.0.0.1:0"
+        configuration.node.dataDirectory = directory
+        configuration.database.host = "127.0.0.1"
+        configuration.database.port = try PortProbe.freePort()
+        configuration.database.serverOptions = ScratchOptions.make(from: serverOptions)
+        configuration.api.enabled = false
+        configuration.proxy.enabled = false
+        configuration.log.level = .warning
+        return configuration
     }
 }

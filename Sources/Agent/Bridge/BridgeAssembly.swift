@@ -89,23 +89,3 @@ struct BridgeAssembly {
                 + "it again")
     }
 }
-
-extension Membership {
-    /// Why a bridge's new member can't be let in, as far as its Galera cluster goes.
-    func galeraObstacle(to applicant: PeerRequest.Applicant) -> String? {
-        guard let galera = applicant.galera else { return nil }
-        for member in members {
-            guard let other = member.galera else { continue }
-            if other.stateID == galera.stateID {
-                return
-                    "\(member.id) stands beside the same Galera cluster (\(galera.stateID)); correct [[galera.endpoint]]"
-            }
-            if other.domain == galera.domain {
-                return
-                    "the Galera cluster of \(member.id) has wsrep_gtid_domain_id \(galera.domain) too; each cluster needs one of "
-                    + "its own: SET GLOBAL wsrep_gtid_domain_id=\(galera.domain + 1) on every node, and in its configuration"
-            }
-        }
-        return nil
-    }
-}

@@ -9,7 +9,7 @@ import ReplicatedLog
 @NodeLoop
 final class BridgeCapture {
     private let consensus: Consensus
-    private let intake: LogIntake
+    let intake: LogIntake
     private let logger: Logger
     private let batchEntriesMax: Int
     private let flushInterval: TimeAmount

@@ -49,8 +49,8 @@ extension BridgeDriver {
             throw KeeperError.wrongState("this member's Galera cluster is not in the membership")
         }
         let seen = try await observe(endpoint, inSync: true)
-        if try await SiteReload.isUnfinished(at: endpoint) {
-            return .needsCopy(reason: SiteReload.unfinished)
+        if try await ReloadMark.isUnfinished(at: endpoint) {
+            return .needsCopy(reason: ReloadMark.unfinished)
         }
         remember(seen)
         let membership = consensus.raft.membership

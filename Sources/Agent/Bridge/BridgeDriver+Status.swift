@@ -120,3 +120,13 @@ extension BridgeDriver {
         }
     }
 }
+
+extension BridgeDriver {
+    var isHandingOver: Bool { if case .draining(.handingOver, _, _) = bridge.state { true } else { false } }
+
+    func runPeriodicTasks() {
+        capture.checkRoom()
+        lookForProblem()
+        lookAtEvents()
+    }
+}

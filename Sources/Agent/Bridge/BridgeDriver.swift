@@ -55,7 +55,6 @@ final class BridgeDriver {
     /// What the nodes' settings lack, as last looked up.
     var settingFindings: [Check] = []
     var checking: Task<Void, Never>?
-    var verification: BridgeVerification?
     var eventsTask: Task<Void, Never>?
     var eventsSeenAt: ContinuousClock.Instant?
     var eventsToEnable: Set<String> = []
@@ -128,7 +127,6 @@ final class BridgeDriver {
         measuring?.cancel()
         checking?.cancel()
         eventsTask?.cancel()
-        verification?.stop()
         capture.detach()
         site.stop()
     }

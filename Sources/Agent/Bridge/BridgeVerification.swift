@@ -12,7 +12,7 @@ import ReplicatedLog
 /// exactly through that transaction, holds its rows too, and goes on. Then both read at leisure. (docs/decisions/0028)
 @NodeLoop
 final class BridgeVerification {
-    private unowned let node: Node
+    private let context: NodeContext
     private unowned let bridge: BridgeDriver
     /// This site's part while the other one leads.
     let fed: FedSiteRows
@@ -33,8 +33,8 @@ final class BridgeVerification {
     nonisolated static let marksTable =
         "CREATE TABLE IF NOT EXISTS \(marks) (id TINYINT PRIMARY KEY, mark CHAR(36)) ENGINE=InnoDB"
 
-    init(_ node: Node, _ bridge: BridgeDriver) {
-        self.node = node
+    init(_ context: NodeContext, _ bridge: BridgeDriver) {
+        self.context = context
         self.bridge = bridge
         fed = FedSiteRows(bridge)
     }
@@ -63,7 +63,7 @@ final class BridgeVerification {
                     "a bridge repairs no rows by itself; /usr/share/doc/wolfscale/docs/verify.md says how you correct them"
             )
         }
-        guard case .sourcing(.running, _) = bridge.bridge.state, let other = node.otherSite else {
+        guard case .sourcing(.running, _) = bridge.bridge.state, let other = context.otherSite else {
             throw .unavailable(reason: "the bridge does not run; see `wolfscale status`", retryAfterSeconds: 5)
         }
         let previous = work
@@ -81,12 +81,13 @@ final class BridgeVerification {
                 status.finish(at: Date(), isComplete: request.table == nil)
                 let count = status.differences.count
                 let text = "compared the rows of both sites: \(count) of \(status.tables) tables differ"
-                node.logger.log(level: status.differences.isEmpty ? .notice : .error, "\(text)")
-                node.record("verification", text)
+                context.logger.log(level: status.differences.isEmpty ? .notice : .error, "\(text)")
+                context.record("verification", text)
             } catch {
                 guard !Task.isCancelled else { return }
                 status.failure = "\(error)"
-                node.logger.warning("cannot compare the rows of the two sites: \(error). Run `wolfscale verify` again")
+                context.logger.warning(
+                    "cannot compare the rows of the two sites: \(error). Run `wolfscale verify` again")
             }
             status.table = nil
             work = nil
@@ -104,7 +105,7 @@ final class BridgeVerification {
             do { return try await lookAtBoth(other) } catch {
                 try Task.checkCancellation()
                 reason = "\(error)"
-                node.logger.debug("the sites cannot be compared yet", metadata: ["reason": "\(reason)"])
+                context.logger.debug("the sites cannot be compared yet", metadata: ["reason": "\(reason)"])
             }
         }
         throw AgentError("the two sites did not come to the same transaction in time: \(reason)")
@@ -137,7 +138,7 @@ final class BridgeVerification {
     private func entry(of gtid: GTID) async throws -> LSN {
         let deadline = ContinuousClock.now + .seconds(5)
         while ContinuousClock.now < deadline {
-            if let lsn = node.lsn(of: gtid) { return lsn }
+            if let lsn = bridge.capture.recent.lsn(of: gtid) { return lsn }
             try await Task.sleep(for: .milliseconds(5))
         }
         throw AgentError("transaction \(gtid) of this site did not arrive in the log within 5 seconds")
@@ -155,8 +156,10 @@ final class BridgeVerification {
     }
 
     private func ask(_ request: SiteRequest, _ other: Member) async throws -> [TableCheck] {
-        let message = PeerRequest.site(id: node.identity.nodeID, request)
-        switch try await MemberClient(network: node.network, logger: node.logger).ask(message, other.address).get() {
+        let message = PeerRequest.site(id: context.identity.nodeID, request)
+        switch try await MemberClient(network: context.network, logger: context.logger).ask(message, other.address)
+            .get()
+        {
         case .checks(let checks): return checks
         case .done: return []
         case .tryLater(let reason), .refused(let reason): throw AgentError("\(other.id) answers: \(reason)")
@@ -206,7 +209,7 @@ final class BridgeVerification {
     private func close(_ snapshot: RowSnapshot, _ other: Member) async {
         snapshot.close()
         do { _ = try await ask(.close, other) } catch {
-            node.logger.debug("the other site closes its snapshot later", metadata: ["reason": "\(error)"])
+            context.logger.debug("the other site closes its snapshot later", metadata: ["reason": "\(error)"])
         }
     }
 
@@ -282,8 +285,4 @@ final class BridgeVerification {
     private func skip(_ text: String) {
         if !status.skipped.contains(text), status.skipped.count < Self.listedMax { status.skipped.append(text) }
     }
-}
-
-extension Node {
-    var bridgeVerification: BridgeVerification? { bridge?.verification }
 }

@@ -3,17 +3,6 @@ import ClusterCore
 import Keeper
 import MariaDBClient
 
-/// What the primary site asks of the other one while it compares their rows.
-enum SiteRequest: Codable, Sendable {
-    /// Apply nothing more.
-    case hold
-    /// Apply the log through this entry, whose transaction is `gtid`. Hold the rows as of then, and go on applying.
-    case look(through: LSN, gtid: String)
-    case sum(ComparedTable, ComparedTable.Range)
-    case rows(ComparedTable, ComparedTable.Range)
-    case close
-}
-
 /// The rows of the site that is fed, as of one transaction.
 @NodeLoop
 final class FedSiteRows {

@@ -80,3 +80,22 @@ struct SQLLogin: Sendable {
             initStatements: initStatements)
     }
 }
+
+/// Keeps every agent from feeding half a copy.
+enum ReloadMark {
+    static let unfinished =
+        "this site holds only a part of the other site's data. Run `wolfscale bridge reload` here if that does not go on by itself"
+
+    /// Has a row while the cluster holds a part of a copy.
+    static let table = "mysql.wolfscale_reload"
+
+    @NodeLoop static func isUnfinished(at endpoint: SiteEndpoint) async throws(SQLError) -> Bool {
+        do throws(SQLError) {
+            return try await endpoint.control.query("SELECT COUNT(*) FROM \(table)").scalar != "0"
+        } catch {
+            // There was never a copy.
+            if error.errno == 1146 { return false }
+            throw error
+        }
+    }
+}

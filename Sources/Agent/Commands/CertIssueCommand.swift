@@ -46,31 +46,3 @@ struct CertIssueCommand: ParsableCommand {
         }
     }
 }
-
-/// The CA on this machine.
-struct AuthorityFiles {
-    let files: TLSFiles
-
-    init(_ files: TLSFiles) { self.files = files }
-
-    func load() throws(CommandFailure) -> CertificateAuthority {
-        let key: String
-        do { key = try String(contentsOfFile: files.caKey, encoding: .utf8) } catch {
-            throw CommandFailure(
-                "the CA's key \(files.caKey) cannot be read (\(error.localizedDescription)): run this on the node where "
-                    + "`wolfscale cert init` was run, as the agent's user or root")
-        }
-        do { return try CertificateAuthority(certificatePEM: try trusted(), keyPEM: key) } catch let error
-            as SecurityError
-        {
-            throw CommandFailure("\(files.caKey): \(error)")
-        } catch let error as CommandFailure { throw error } catch { throw CommandFailure("\(error)") }
-    }
-
-    /// The text of `ca.pem`.
-    func trusted() throws(CommandFailure) -> String {
-        do { return try String(contentsOfFile: files.ca, encoding: .utf8) } catch {
-            throw CommandFailure("\(files.ca) cannot be read (\(error.localizedDescription))")
-        }
-    }
-}

@@ -67,9 +67,3 @@ struct ConfigurationOptions: ParsableArguments {
         }
     }
 }
-
-/// Why a command did not do what it was asked, for the person at the terminal. The command exits with status 1.
-struct CommandFailure: Error, Equatable, CustomStringConvertible {
-    var description: String
-    init(_ description: String) { self.description = description }
-}

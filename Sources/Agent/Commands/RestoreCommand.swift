@@ -53,7 +53,7 @@ struct RestoreCommand: AsyncParsableCommand {
         // The page size, for instance, must be as it was.
         let known = inspect ? try options.loadIfPresent() : nil
         var configuration =
-            try inspect ? Self.scratch(dataDir?.path, known?.database.serverOptions ?? []) : options.load()
+            try inspect ? Configuration.scratch(dataDir?.path, known?.database.serverOptions ?? []) : options.load()
         if let dataDir {
             configuration.node.dataDirectory = URL(fileURLWithPath: dataDir.path).standardizedFileURL.path
         }
@@ -97,20 +97,4 @@ struct RestoreCommand: AsyncParsableCommand {
 
     /// At once, also where the output is not a terminal.
     private func say(_ text: String) { FileHandle.standardOutput.write(Data((text + "\n").utf8)) }
-
-    /// A node that nobody else can reach.
-    static func scratch(_ directory: String?, _ serverOptions: [String]) throws -> Configuration {
-        guard let directory else { throw CommandFailure("--inspect needs --data-dir DIRECTORY, an empty one") }
-        var configuration = Configuration()
-        configuration.node.id = "restored"
-        configuration.node.bindAddress = "127.0.0.1:0"
-        configuration.node.dataDirectory = directory
-        configuration.database.host = "127.0.0.1"
-        configuration.database.port = try PortProbe.freePort()
-        configuration.database.serverOptions = ScratchOptions.make(from: serverOptions)
-        configuration.api.enabled = false
-        configuration.proxy.enabled = false
-        configuration.log.level = .warning
-        return configuration
-    }
 }

@@ -44,24 +44,3 @@ struct ValidateCommand: AsyncParsableCommand {
         var checks: [Check]
     }
 }
-
-/// One thing that was looked at.
-struct Check: Encodable, Equatable {
-    enum Result: String, Encodable {
-        case ok
-        case warning
-        case failed
-    }
-
-    /// A word for programs.
-    var name: String
-    var result: Result
-    /// A sentence with the remedy when there is something to fix.
-    var message: String
-
-    init(_ name: String, _ result: Result, _ message: String) {
-        self.name = name
-        self.result = result
-        self.message = message
-    }
-}

@@ -105,7 +105,6 @@ extension Configuration {
         network.streams = link.streams
         network.compresses = link.compression == .zstd
         network.congestion = link.congestion == .system ? nil : link.congestion.rawValue
-        network.payloads = AppendCompression(codec: logCodec)
         return network
     }
 

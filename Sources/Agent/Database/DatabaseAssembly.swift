@@ -14,12 +14,13 @@ struct DatabaseAssembly {
 
     @NodeLoop
     func makeDriver(
-        _ identity: Identity, consensus: Consensus, capture: Capture, relayServer: BinlogServer
+        _ context: NodeContext, capture: Capture, relayServer: BinlogServer
     ) throws -> DatabaseDriver {
-        let server = try makeServer(number: identity.number)
+        let server = try makeServer(number: context.identity.number)
         let login = server.administration
         let settings = DatabaseDriver.Settings(
-            number: identity.number, relayPort: relayServer.localPort, relayCredentials: relayServer.credentials,
+            number: context.identity.number, relayPort: relayServer.localPort,
+            relayCredentials: relayServer.credentials,
             captureAddress: configuration.socketPath.map { .unix(path: $0) }
                 ?? .tcp(host: configuration.database.host, port: configuration.database.port),
             captureCredentials: Credentials(user: login.user, password: login.password ?? ""),
@@ -27,7 +28,8 @@ struct DatabaseAssembly {
             orphanDirectory: configuration.node.dataDirectory + "/orphans",
             unresponsiveAfter: .milliseconds(configuration.cluster.electionTimeoutMaxMs * 2))
         return DatabaseDriver(
-            server: server, consensus: consensus, capture: capture, threads: threads, settings: settings,
+            server: server, consensus: context.consensus, capture: capture, threads: threads, settings: settings,
+            records: DatabaseRecords(context.store, context.history, logger: logger),
             logger: logger)
     }
 

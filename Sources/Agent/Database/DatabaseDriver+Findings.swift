@@ -46,3 +46,9 @@ extension DatabaseDriver {
         return parts.count == 2 ? TableName(schema: String(parts[0]), name: String(parts[1])) : nil
     }
 }
+
+extension DatabaseDriver: LogApplier {
+
+    var isPrimary: Bool { role.state.serving == .primary }
+    var appliedLSN: LSN { isPrimary ? consensus.raft.committed : monitor?.applied ?? .zero }
+}

@@ -55,7 +55,8 @@ extension DatabaseDriver {
         let seen = try await requireControl().observe()
         let log = consensus.log
         let committed = consensus.raft.committed
-        if let proven = delegate?.provenPosition, !seen.position.covers(proven) {
+        let proven = records.proven
+        if !seen.position.covers(proven) {
             return try await historyLost(seen.position, proven)
         }
         return try await threads.runIfActive {

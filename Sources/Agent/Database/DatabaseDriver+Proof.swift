@@ -32,7 +32,7 @@ extension DatabaseDriver {
                 return
                     "it was killed, and nobody can tell whether its last XA transactions and changes of accounts are in it"
             }
-            delegate?.halfFilledTables = doubt.changes.filledTables.filter { !found.tables.contains($0) }
+            records.halfFilledTables = doubt.changes.filledTables.filter { !found.tables.contains($0) }
             let replay = LogReplay(
                 server: server.administration, log: consensus.log, places: doubt.places,
                 directory: settings.orphanDirectory + ".repeated")
@@ -42,7 +42,7 @@ extension DatabaseDriver {
                 return
                     "it was killed, and lacks changes that are in its binary log; repeating them failed: \(ServerMessage.withoutLiterals(error.message))"
             }
-            delegate?.halfFilledTables = []
+            records.halfFilledTables = []
             if !repairs.isEmpty {
                 logger.notice(
                     "the database was stopped right after changes of accounts, routines or XA transactions, and may have lost them; the agent has repeated them",
@@ -54,15 +54,16 @@ extension DatabaseDriver {
     }
 
     private func dropHalfFilledTables() async throws {
-        guard let tables = delegate?.halfFilledTables, !tables.isEmpty else { return }
+        let tables = records.halfFilledTables
+        guard !tables.isEmpty else { return }
         try await requireControl().dropTables(tables)
-        delegate?.halfFilledTables = []
+        records.halfFilledTables = []
     }
 
     /// Whether the log has prepared all of them, and ended none, before the transactions in doubt.
     private func werePrepared(_ branches: Set<String>) async throws -> Bool {
         let log = consensus.log
-        let proven = delegate?.provenPosition ?? GTIDPosition()
+        let proven = records.proven
         return try await threads.runIfActive {
             var earlier = LostChanges()
             try log.forEachTransaction(after: GTIDPosition(), through: proven) { entry, _ in
@@ -80,7 +81,7 @@ extension DatabaseDriver {
 
     private func transactionsInDoubt(through held: GTIDPosition) async throws -> Doubt {
         let log = consensus.log
-        let proven = delegate?.provenPosition ?? GTIDPosition()
+        let proven = records.proven
         let sequences = try await requireControl().sequences()
         return try await threads.runIfActive {
             var doubt = Doubt()

@@ -20,12 +20,6 @@ protocol DatabaseDriverDelegate: AnyObject {
     func databaseHasForeignTables(_ tables: [ForeignTable])
     /// It has lost the rows of a MEMORY table. Returns false if that is known.
     func databaseHasEmptied(_ table: TableName) -> Bool
-    /// What the database held some time ago, and can't have lost since by a crash.
-    var provenPosition: GTIDPosition { get }
-    /// Tables that ``LogReplay`` is filling, or was when something ended it.
-    var halfFilledTables: [TableName] { get set }
-    /// It is empty, or holds a copy: what was proven of the one before means nothing.
-    func databaseWasReplaced()
     /// Where the cluster went on without this node, as the leader says.
     var clusterEraStart: LSN? { get }
     /// The only member with a database: there is nothing to copy.
@@ -48,6 +42,7 @@ final class DatabaseDriver {
     let threads: NIOThreadPool
     let logger: Logger
     let settings: Settings
+    let records: DatabaseRecords
     weak var delegate: (any DatabaseDriverDelegate)?
 
     /// Of the server process that runs; each start makes new ones, so that a late statement never reaches the next server.
@@ -102,6 +97,7 @@ final class DatabaseDriver {
 
     init(
         server: any DatabaseServer, consensus: Consensus, capture: Capture, threads: NIOThreadPool, settings: Settings,
+        records: DatabaseRecords,
         logger: Logger
     ) {
         self.server = server
@@ -109,6 +105,7 @@ final class DatabaseDriver {
         self.capture = capture
         self.threads = threads
         self.settings = settings
+        self.records = records
         self.logger = logger
         capture.onEvent = { [weak self] event in self?.handle(event) }
     }
@@ -127,13 +124,13 @@ final class DatabaseDriver {
     }
 
     /// As in `/status`.
-    var stateName: String {
+    var state: ServingState {
         switch role.state {
         case .replica, .recovering:
             channelFailures.isLasting || standsStill || mixedHistory != nil
-                ? "stalled" : deviation == nil ? role.state.name : "repairing"
-        case .primary: deviation == nil ? role.state.name : "repairing"
-        default: role.state.name
+                ? .stalled : deviation == nil ? role.state.serving : .repairing
+        case .primary: deviation == nil ? role.state.serving : .repairing
+        default: role.state.serving
         }
     }
 
@@ -280,7 +277,7 @@ final class DatabaseDriver {
         running = started.process
         // One that replaces a lost database is filled by a copy: the log may tell of plugins and files that are gone. The only database
         // of a cluster has nothing but the log.
-        if started.isNew, delegate?.isOnlyDatabase == true { delegate?.databaseWasReplaced() }
+        if started.isNew, delegate?.isOnlyDatabase == true { records.replaced(holding: GTIDPosition()) }
         let runner = SQLRunner(server.administration, name: "administration")
         let control = DatabaseControl(runner: runner, logger: logger)
         self.control = control
@@ -390,5 +387,4 @@ final class DatabaseDriver {
         control?.runner.close()
         control = nil
     }
-
 }

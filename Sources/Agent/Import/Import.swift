@@ -11,7 +11,8 @@ import WANLink
 /// goes on where this one stopped.
 @NodeLoop
 final class Import {
-    private unowned let node: Node
+    private let context: NodeContext
+    private let driver: DatabaseDriver
     private var state: ImportTable.State?
     /// The term in which `state` was read.
     private var knownSince: Term?
@@ -24,17 +25,20 @@ final class Import {
 
     private static let pauseMax = Duration.seconds(30)
 
-    init(_ node: Node) { self.node = node }
+    init(_ context: NodeContext, _ driver: DatabaseDriver) {
+        self.context = context
+        self.driver = driver
+    }
 
     /// Called now and then.
     func run() {
-        guard node.isPrimary else {
+        guard driver.isPrimary else {
             job?.cancel()
             knownSince = nil
             return
         }
         guard work == nil, !isAborting, ContinuousClock.now >= notBefore else { return }
-        let term = node.consensus.raft.term
+        let term = context.consensus.raft.term
         if knownSince == term, state.map({ $0.record.phase == .finished }) ?? true { return }
         work = Task {
             do {
@@ -45,7 +49,9 @@ final class Import {
             } catch is CancellationError {
                 // The next leader goes on, or somebody aborted it.
             } catch {
-                if failure != "\(error)" { node.logger.warning("the import has stopped, and is tried again: \(error)") }
+                if failure != "\(error)" {
+                    context.logger.warning("the import has stopped, and is tried again: \(error)")
+                }
                 failure = "\(error)"
                 failures += 1
                 notBefore = .now + min(Self.pauseMax, .seconds(1 << min(failures, 5)))
@@ -73,7 +79,7 @@ final class Import {
     // MARK: The work
 
     private func runner() throws(SQLError) -> SQLRunner {
-        guard let runner = node.driver?.control?.runner else {
+        guard let runner = driver.control?.runner else {
             throw SQLError(kind: .closed, message: "the leader's database does not run")
         }
         return runner
@@ -84,30 +90,31 @@ final class Import {
     }
 
     private func work(on state: ImportTable.State) async throws {
-        guard let administration = node.driver?.server.administration else { return }
+        let administration = driver.server.administration
         let account = ImportAccount(administration)
         try await runner().run { session throws(SQLError) in try account.create(session) }
-        let password = try SealedText.open(state.record.source.sealedPassword, key: node.identity.clusterSecret)
+        let password = try SealedText.open(state.record.source.sealedPassword, key: context.identity.clusterSecret)
         let job = ImportJob(
             ImportJob.Settings(
                 cluster: account.login, administration: administration,
                 source: state.record.source.login(password: password), sourcePassword: password,
-                directory: node.configuration.node.dataDirectory + "/import", isCareful: failures > 0))
+                directory: context.configuration.node.dataDirectory + "/import", isCareful: failures > 0))
         self.job = job
-        node.logger.notice("importing", metadata: ["from": "\(state.record.source.host):\(state.record.source.port)"])
+        context.logger.notice(
+            "importing", metadata: ["from": "\(state.record.source.host):\(state.record.source.port)"])
         let result: Result<Void, any Error>
         do { result = .success(try await BlockingThread.run("import") { try job.run() }) } catch {
             result = .failure(error)
         }
         // On this server alone; a leader that follows makes its own.
         do { try await runner().run { session throws(SQLError) in try account.drop(session) } } catch {
-            node.logger.info("an account is left behind: \(account.login.user)", metadata: ["error": "\(error)"])
+            context.logger.info("an account is left behind: \(account.login.user)", metadata: ["error": "\(error)"])
         }
         self.state = try await load() ?? self.state
         try result.get()
         if self.state?.record.phase == .finished {
-            node.logger.notice("the import is finished")
-            node.record(
+            context.logger.notice("the import is finished")
+            context.record(
                 "import", "the data of \(state.record.source.host):\(state.record.source.port) is in the cluster")
         }
     }
@@ -115,11 +122,11 @@ final class Import {
     // MARK: What people ask for
 
     func answer(_ request: ImportRequest) async throws(AdministrationError) -> ImportStatus {
-        guard node.isPrimary else {
+        guard driver.isPrimary else {
             throw .unavailable(reason: "the leader's database takes no writes now", retryAfterSeconds: 2)
         }
         do {
-            if knownSince != node.consensus.raft.term, work == nil { state = try await load() }
+            if knownSince != context.consensus.raft.term, work == nil { state = try await load() }
             switch request.action {
             case .status: break
             case .start: try await start(request)
@@ -170,8 +177,8 @@ final class Import {
         let source = ImportSource(
             host: address.host, port: address.port, user: user, usesTLS: request.usesTLS == true,
             scope: ImportScope(databases: request.databases.map { Set($0) }),
-            sealedPassword: SealedText.seal(password, key: node.identity.clusterSecret))
-        guard let administration = node.driver?.server.administration else { return }
+            sealedPassword: SealedText.seal(password, key: context.identity.clusterSecret))
+        let administration = driver.server.administration
         let new = try await BlockingThread.run("import-check") {
             try ImportPrograms.check()
             let login = source.login(password: password)
@@ -221,8 +228,9 @@ final class Import {
         guard state.record.phase != .finished else {
             throw AdministrationError.refused(reason: "the import from \(source.host) is finished; its data stays")
         }
-        guard let administration = node.driver?.server.administration else { return [] }
-        let login = source.login(password: try SealedText.open(source.sealedPassword, key: node.identity.clusterSecret))
+        let administration = driver.server.administration
+        let login = source.login(
+            password: try SealedText.open(source.sealedPassword, key: context.identity.clusterSecret))
         let notes = try await BlockingThread.run("import-abort") {
             var notes: [String] = []
             do {
@@ -288,12 +296,5 @@ private struct ImportAccount: Sendable {
         do throws(SQLError) { result = .success(try body(session)) } catch { result = .failure(error) }
         try session.query("SET SESSION sql_log_bin = 1")
         try result.get()
-    }
-}
-
-extension Node {
-    func importData(_ request: ImportRequest) async throws(AdministrationError) -> ImportStatus {
-        guard let importing else { throw .refused(reason: "this node has no database") }
-        return try await importing.answer(request)
     }
 }

@@ -43,6 +43,14 @@ extension StateStore {
         try read { db in try db.run("SELECT value FROM value WHERE key = ?", [.text(key)]).first?.first?.bytes }
     }
 
+    func load<Value: Decodable>(_ type: Value.Type, _ key: String) throws -> Value? {
+        try value(key).map { try JSONDecoder().decode(type, from: Data($0)) }
+    }
+
+    func save(_ value: (some Encodable)?, as key: String, durably: Bool = true) throws {
+        try set(key, to: value.map { [UInt8](try JSONEncoder().encode($0)) }, durably: durably)
+    }
+
     /// Durable on return, unless nothing depends on it; nil removes the key.
     func set(_ key: String, to value: [UInt8]?, durably: Bool = true) throws(StateStoreError) {
         try (durably ? write : writeRelaxed) { db in

@@ -9,7 +9,8 @@ import MariaDBClient
 /// does not log such a statement. It never logs `CREATE SERVER`. Without this watch, the next leader would have other rights.
 @NodeLoop
 final class AccountWatch {
-    private unowned let node: Node
+    private let context: NodeContext
+    private let driver: DatabaseDriver
     private var runner: SQLRunner?
     private var work: Task<Void, Never>?
     private var next = ContinuousClock.now
@@ -25,11 +26,14 @@ final class AccountWatch {
     private static let pauseAfterFailure = Duration.seconds(10)
     private static let settleMax = Duration.seconds(3)
 
-    init(_ node: Node) { self.node = node }
+    init(_ context: NodeContext, _ driver: DatabaseDriver) {
+        self.context = context
+        self.driver = driver
+    }
 
     /// Called twice a second, on followers too: what a new leader held when it was elected is no change.
     func run() {
-        guard work == nil, .now >= next, !node.pause.isOn, node.driver?.control != nil else { return }
+        guard work == nil, .now >= next, !context.pause.isOn, driver.control != nil else { return }
         work = Task {
             let begin = ContinuousClock.now
             do {
@@ -40,7 +44,7 @@ final class AccountWatch {
                 next = .now + Self.pauseAfterFailure
                 if !Task.isCancelled, "\(error)" != complaint {
                     complaint = "\(error)"
-                    node.logger.info("cannot look at the accounts now", metadata: ["error": "\(error)"])
+                    context.logger.info("cannot look at the accounts now", metadata: ["error": "\(error)"])
                 }
             }
             work = nil
@@ -49,7 +53,7 @@ final class AccountWatch {
 
     /// Before another member leads. Clients write meanwhile.
     func settle() async {
-        guard node.isPrimary else { return }
+        guard driver.isPrimary else { return }
         let deadline = ContinuousClock.now + Self.settleMax
         // One that is under way may have begun before the last change.
         for _ in 0..<2 {
@@ -67,7 +71,7 @@ final class AccountWatch {
     }
 
     private func look() async throws {
-        guard let server = node.driver?.server else { return }
+        let server = driver.server
         let session = runner ?? SQLRunner(server.administration, deadline: .seconds(10), name: "accounts")
         runner = session
         let scope = DefinitionScope.accounts(except: [AgentAccount.name, server.administration.user])
@@ -79,16 +83,17 @@ final class AccountWatch {
             return (checksums, try ServerDefinitions.read(session, [scope]))
         }
         known = found
-        guard node.isPrimary else { return changed = [] }
+        guard driver.isPrimary else { return changed = [] }
         if let before { changed.formUnion(before.definitions.differences(at: found.definitions).map(\.object)) }
         if !changed.isEmpty { try await compare(scope) }
     }
 
     /// Leaves alone what differed before: then the leader may be the one that is wrong.
     private func compare(_ scope: DefinitionScope) async throws {
-        let others = node.consensus.raft.membership.members.count(where: \.role.hasDatabase) - 1
+        let others = context.consensus.raft.membership.members.count(where: \.role.hasDatabase) - 1
         // Those who join get a copy.
-        guard others > 0, let checks = MemberChecks(node, name: "accounts") else { return changed = [] }
+        guard others > 0 else { return changed = [] }
+        let checks = MemberChecks(context, driver, name: "accounts")
         defer { checks.close() }
         let asked = changed
         try await checks.prepare()
@@ -98,9 +103,9 @@ final class AccountWatch {
         if !differing.isEmpty {
             try await checks.write { session throws(SQLError) in try SystemTable.log(differing, session) }
             let names = differing.prefix(20).joined(separator: ", ")
-            node.logger.notice(
+            context.logger.notice(
                 "the leader's server had changed \(names) without logging it; the other members have the same now")
-            node.record("accounts", names)
+            context.record("accounts", names)
         }
         // Those who were away get it from the log, like those who were there.
         if found.isWhole { changed.subtract(asked) } else { changed.subtract(differing) }

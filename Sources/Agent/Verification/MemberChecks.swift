@@ -11,7 +11,8 @@ import ReplicatedLog
 /// computes its own. (docs/decisions/0025)
 @NodeLoop
 final class MemberChecks {
-    private unowned let node: Node
+    private let context: NodeContext
+    private let driver: DatabaseDriver
     private let runner: SQLRunner
 
     /// Times must look the same on all hosts. Whoever holds a lock is not waited for.
@@ -35,9 +36,10 @@ final class MemberChecks {
     }
 
     /// Nil without a database.
-    init?(_ node: Node, name: String) {
-        guard let server = node.driver?.server else { return nil }
-        self.node = node
+    init(_ context: NodeContext, _ driver: DatabaseDriver, name: String) {
+        let server = driver.server
+        self.context = context
+        self.driver = driver
         var login = server.administration
         login.initStatements += Self.initStatements
         runner = SQLRunner(login, deadline: .seconds(60), name: name)
@@ -53,7 +55,7 @@ final class MemberChecks {
     func write<Value: Sendable>(
         _ body: @escaping @Sendable (SQLSession) throws(SQLError) -> Value
     ) async throws(SQLError) -> Value {
-        guard node.isPrimary else { throw SQLError(kind: .client, message: "this node leads no more") }
+        guard driver.isPrimary else { throw SQLError(kind: .client, message: "this node leads no more") }
         return try await runner.run { session throws(SQLError) in
             guard try session.query("SELECT @@global.read_only").scalar == "0" else {
                 throw SQLError(kind: .client, message: "this server takes no writes any more")
@@ -96,11 +98,12 @@ final class MemberChecks {
             throw AgentError("somebody has deleted the checksums meanwhile; run `wolfscale verify` again")
         }
         var answers = Answers(own: Set(own))
-        let lsn = node.consensus.raft.committed
-        for member in node.consensus.raft.membership.members
-        where member.number != node.identity.number && member.role.hasDatabase {
-            let request = PeerRequest.checks(id: node.identity.nodeID, run: run, through: lsn)
-            let answer = await MemberClient(network: node.network, logger: node.logger).ask(request, member.address)
+        let lsn = context.consensus.raft.committed
+        for member in context.consensus.raft.membership.members
+        where member.number != context.identity.number && member.role.hasDatabase {
+            let request = PeerRequest.checks(id: context.identity.nodeID, run: run, through: lsn)
+            let answer = await MemberClient(network: context.network, logger: context.logger).ask(
+                request, member.address)
             if case .success(.checks(let checks)) = answer {
                 answers.members[member.id] = Set(checks)
             } else {

@@ -96,12 +96,13 @@ extension Verification {
             (node: one.node, ServerDefinitions.Difference(name: one.name, leader: one.leader, member: one.member))
         }
         let objects = Set(all.filter { DefinitionRepair.canMend($1) }.map(\.1.object)).sorted()
-        if !objects.isEmpty, let checks = MemberChecks(node, name: "repair") {
+        if !objects.isEmpty {
+            let checks = MemberChecks(context, driver, name: "repair")
             defer { checks.close() }
             try await checks.write { session throws(SQLError) in try DefinitionRepair.log(objects, session) }
             let names = objects.prefix(Self.listedMax).joined(separator: ", ")
-            node.logger.notice("the other members now have the leader's definition of: \(names)")
-            node.record("verification.repair", names)
+            context.logger.notice("the other members now have the leader's definition of: \(names)")
+            context.record("verification.repair", names)
         }
         return Set(all.filter { !DefinitionRepair.canMend($1) }.map(\.node))
     }

@@ -6,7 +6,7 @@ import MariaDBClient
 /// Compares the rows of tables: checksums over ranges of their keys.
 extension Verification {
     func compareAll(only: String?, share: Double) async throws {
-        guard let checks = MemberChecks(node, name: "verification") else { return }
+        let checks = MemberChecks(context, driver, name: "verification")
         defer { checks.close() }
         try await checks.prepare()
         try await checks.clear()
@@ -43,7 +43,7 @@ extension Verification {
         }
         // What the leader did not log is on its way already.
         await accounts.settle()
-        let own = [AgentAccount.name, node.driver?.server.administration.user ?? ""]
+        let own = [AgentAccount.name, driver.server.administration.user]
         _ = try await compareDefinitions([.accounts(except: own), .routines, .databases], share: share, checks)
         let names = try await checks.read { session throws(SQLError) in try TableRange.names(session) }
         return TableRange.parts(of: names, size: Self.tablesMax)

@@ -11,7 +11,9 @@ import Statements
 /// Compares the members while clients write: their rows, and what else they hold. ``MemberChecks`` says how.
 @NodeLoop
 final class Verification {
-    unowned let node: Node
+    let context: NodeContext
+    let driver: DatabaseDriver
+    private let permits: RebuildPermits
     var status = VerificationStatus()
     let accounts: AccountWatch
     private var work: Task<Void, Never>?
@@ -37,27 +39,29 @@ final class Verification {
     /// Only so many differences and notes are kept: every member's report carries them.
     static let listedMax = 50
 
-    init(_ node: Node) {
-        self.node = node
-        accounts = AccountWatch(node)
+    init(_ context: NodeContext, _ driver: DatabaseDriver, _ permits: RebuildPermits) {
+        self.permits = permits
+        self.context = context
+        self.driver = driver
+        accounts = AccountWatch(context, driver)
     }
 
     /// Called now and then: begins when a comparison is due.
     func run() {
         accounts.run()
-        if work == nil, node.isPrimary, status.table != nil {
+        if work == nil, driver.isPrimary, status.table != nil {
             status.table = nil
             status.failure = "the leader changed during the comparison; begin it again"
         }
-        if !node.isPrimary { suspects = [:] }
-        if work == nil, !node.pause.isOn, let table = suspects.first(where: { $0.value <= .now })?.key,
-            node.databases.allSatisfy(\.isGood)
+        if !driver.isPrimary { suspects = [:] }
+        if work == nil, !context.pause.isOn, let table = suspects.first(where: { $0.value <= .now })?.key,
+            permits.databases.allSatisfy(\.isGood)
         {
             return begin(table: table, share: 1, repairs: .fromLeader)
         }
         if let failedAt, Date().timeIntervalSince(failedAt) < Self.pauseAfterFailure { return }
-        let hours = node.configuration.database.verifyHours
-        guard hours > 0, work == nil, node.isPrimary, !node.pause.isOn else { return }
+        let hours = context.configuration.database.verifyHours
+        guard hours > 0, work == nil, driver.isPrimary, !context.pause.isOn else { return }
         let last = status.completeAt.flatMap { Date(iso8601: $0) } ?? begun
         guard Date().timeIntervalSince(last) > Double(hours) * 3_600 else { return }
         begin(table: nil, share: Self.backgroundShare, repairs: .nothing)
@@ -70,7 +74,7 @@ final class Verification {
         guard let found = UnrepeatableDefinition(definition.text, dialect: dialect) else { return }
         let table = "\(found.schema ?? definition.schema).\(found.table)"
         suspects[table] = .now
-        node.logger.notice(
+        context.logger.notice(
             "comparing \(table) on all members: its ALTER TABLE may have filled the rows differently on each")
     }
 
@@ -93,7 +97,7 @@ final class Verification {
     }
 
     func begin(_ request: VerificationRequest) throws(AdministrationError) -> VerificationStatus {
-        guard node.isPrimary else {
+        guard driver.isPrimary else {
             throw .unavailable(reason: "the leader's database takes no writes now", retryAfterSeconds: 2)
         }
         work?.cancel()
@@ -132,7 +136,7 @@ final class Verification {
                 status.failure = "\(error)"
                 failedAt = Date()
                 if status.differs { status.differedAt = Date().formatted(.iso8601) }
-                node.logger.warning("the comparison of the members' rows was given up: \(error)")
+                context.logger.warning("the comparison of the members' rows was given up: \(error)")
                 // Of a table that cannot be compared, that is all there is to say.
                 if repairs == .fromLeader, let table {
                     suspects[table] = error is AgentError ? nil : .now + Self.pauseOfSuspects
@@ -152,13 +156,13 @@ final class Verification {
             differences.isEmpty
             ? "no differences among the members that took part: \(status.tables) tables compared"
             : "members differ: " + differences.joined(separator: "; ")
-        if differences.isEmpty { node.logger.notice("\(text)") } else { node.logger.error("\(text)") }
-        node.record("verification", text)
+        if differences.isEmpty { context.logger.notice("\(text)") } else { context.logger.error("\(text)") }
+        context.record("verification", text)
     }
 
     /// - Parameter others: Members that differ in something else than rows.
     private func repair(_ repairs: Repairs, _ others: Set<String>) {
-        let members = node.consensus.raft.membership.members.filter(\.role.hasDatabase)
+        let members = context.consensus.raft.membership.members.filter(\.role.hasDatabase)
         var differing = others.union(status.differences.map(\.node))
         guard !differing.isEmpty else { return }
         var (request, reason) = (RebuildRequest(), nil as String?)
@@ -171,20 +175,20 @@ final class Verification {
             }
         case .fromLeader:
             // The agents copy only servers that they run themselves.
-            let managed = Set(members.filter { node.memberStatus($0).software?.mode == "managed" }.map(\.id))
-            guard node.configuration.database.rebuild == .automatic, managed.contains(node.identity.nodeID) else {
+            let managed = Set(members.filter { context.report(of: $0.number)?.software?.mode == "managed" }.map(\.id))
+            guard context.configuration.database.rebuild == .automatic, managed.contains(context.identity.nodeID) else {
                 return
             }
             differing.formIntersection(managed)
             // The others differ from it in the same way.
-            request.from = node.identity.nodeID
+            request.from = context.identity.nodeID
             reason = "an ALTER TABLE gave it other rows than the leader"
             // The same copies mend the other tables.
             suspects = suspects.mapValues { _ in .now + Self.pauseOfSuspects }
         }
         for id in differing.sorted() {
             do {
-                _ = try node.askForRebuild(id: id, request, because: reason)
+                _ = try permits.askForRebuild(id: id, request, because: reason)
                 if repairs == .fromLeader { status.differences.removeAll { $0.node == id } }
             } catch {
                 status.failure = "\(id) cannot be rebuilt: \(error)"
@@ -192,39 +196,21 @@ final class Verification {
         }
     }
 
-    func skip(_ text: String) {
-        if !status.skipped.contains(text), status.skipped.count < Self.listedMax { status.skipped.append(text) }
-    }
-
-    func note(absent: [String]) { for id in absent { skip("\(id) was away or too far behind") } }
-}
-
-extension Node {
-    var isPrimary: Bool { if case .primary? = driver?.role.state { true } else { false } }
-
-    var verificationStatus: VerificationStatus? { verification?.status ?? bridgeVerification?.status }
-
-    func startVerification(_ request: VerificationRequest) throws(AdministrationError) -> VerificationStatus {
-        if let bridgeVerification { return try bridgeVerification.begin(request) }
-        guard let verification else { throw .refused(reason: "this node has no database") }
-        return try verification.begin(request)
-    }
-
-    func stopVerification() throws(AdministrationError) -> VerificationStatus {
-        if let bridgeVerification { return bridgeVerification.cancel() }
-        guard let verification else { throw .refused(reason: "this node has no database") }
-        return verification.cancel()
-    }
-
     /// This member's results, once its database has come so far.
     func checks(_ run: String, through lsn: LSN) async -> PeerAnswer {
-        guard let control = driver?.control else { return .tryLater(reason: "the database does not run") }
+        guard let control = driver.control else { return .tryLater(reason: "the database does not run") }
         do {
-            guard try await waitUntilApplied(lsn, within: .seconds(12)) else {
+            guard try await driver.waitUntilApplied(lsn, within: .seconds(12)) else {
                 return .tryLater(reason: "the database is behind")
             }
             return .checks(
                 try await control.runner.run { session throws(SQLError) in try TableCheck.read(run: run, session) })
         } catch { return .tryLater(reason: "\(error)") }
     }
+
+    func skip(_ text: String) {
+        if !status.skipped.contains(text), status.skipped.count < Self.listedMax { status.skipped.append(text) }
+    }
+
+    func note(absent: [String]) { for id in absent { skip("\(id) was away or too far behind") } }
 }

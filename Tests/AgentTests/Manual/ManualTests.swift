@@ -44,6 +44,12 @@ import Testing
         }
     }
 
+    @Test func theArchitectureNamesFilesThatThereAre() throws {
+        let named = try ManualPages.read("docs/ARCHITECTURE.md").matches(of: /`([\w+]+\.swift)` in `([\w\/]+)`/)
+        #expect(named.count > 20)
+        for match in named { #expect(ManualPages.exists("Sources/\(match.2)/\(match.1)")) }
+    }
+
     @Test func portsAreTheDefaults() throws {
         let page = try ManualPages.read("docs/install.md")
         let told = page.matches(of: /\| (\d+) \| `([a-z_.]+)` \|/).map { [String($0.2), String($0.1)] }

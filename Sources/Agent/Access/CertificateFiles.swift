@@ -1,0 +1,85 @@
+import Foundation
+import WANLink
+
+/// Files for the agent's user: in a folder that is made if need be, never in the place of others unless that is said.
+struct CertificateFolder {
+    let path: String
+
+    /// Makes the folder, readable for its owner only, and gives it to whom the folder above belongs.
+    init(_ path: String) throws(CommandFailure) {
+        self.path = path
+        let manager = FileManager.default
+        var missing: [URL] = []
+        var url = URL(fileURLWithPath: path)
+        while !manager.fileExists(atPath: url.path), url.path != "/" {
+            missing.append(url)
+            url.deleteLastPathComponent()
+        }
+        for folder in missing.reversed() {
+            do {
+                try manager.createDirectory(
+                    atPath: folder.path, withIntermediateDirectories: false, attributes: [.posixPermissions: 0o700])
+            } catch {
+                // Another command, or the agent, may have made it meanwhile.
+                guard !manager.fileExists(atPath: folder.path) else { continue }
+                throw CommandFailure("\(folder.path) cannot be made: \(error.localizedDescription)")
+            }
+            PrivateFile.giveToOwnerOfFolder(folder.path)
+        }
+    }
+
+    /// Throws when one of the files is there already.
+    static func requireFree(_ paths: [String], remedy: String) throws(CommandFailure) {
+        let existing = paths.filter { FileManager.default.fileExists(atPath: $0) }
+        guard existing.isEmpty else { throw CommandFailure("\(existing.joined(separator: ", ")) exists; \(remedy)") }
+    }
+
+    func write(_ text: String, to path: String, isPrivate: Bool, replacing: Bool) throws(CommandFailure) {
+        try PrivateFile.write(text, to: path, mode: isPrivate ? 0o600 : 0o644, replacing: replacing)
+        PrivateFile.giveToOwnerOfFolder(path)
+        print("wrote \(path)")
+    }
+}
+
+extension CommandFailure {
+    init(_ error: SecurityError) { self.init(error.description) }
+}
+
+/// The hosts that a certificate names, besides the node: for people and other tools; members go by the node's name.
+enum CertificateHosts {
+    static func own(_ configuration: Configuration) -> [String] {
+        if let advertised = configuration.node.advertiseAddress.flatMap({ PeerAddress($0) }) {
+            return [advertised.host]
+        }
+        guard let bind = PeerAddress(configuration.node.bindAddress) else { return [] }
+        return [bind.isWildcard ? ProcessInfo.processInfo.hostName : bind.host]
+    }
+}
+
+/// The CA on this machine.
+struct AuthorityFiles {
+    let files: TLSFiles
+
+    init(_ files: TLSFiles) { self.files = files }
+
+    func load() throws(CommandFailure) -> CertificateAuthority {
+        let key: String
+        do { key = try String(contentsOfFile: files.caKey, encoding: .utf8) } catch {
+            throw CommandFailure(
+                "the CA's key \(files.caKey) cannot be read (\(error.localizedDescription)): run this on the node where "
+                    + "`wolfscale cert init` was run, as the agent's user or root")
+        }
+        do { return try CertificateAuthority(certificatePEM: try trusted(), keyPEM: key) } catch let error
+            as SecurityError
+        {
+            throw CommandFailure("\(files.caKey): \(error)")
+        } catch let error as CommandFailure { throw error } catch { throw CommandFailure("\(error)") }
+    }
+
+    /// The text of `ca.pem`.
+    func trusted() throws(CommandFailure) -> String {
+        do { return try String(contentsOfFile: files.ca, encoding: .utf8) } catch {
+            throw CommandFailure("\(files.ca) cannot be read (\(error.localizedDescription))")
+        }
+    }
+}

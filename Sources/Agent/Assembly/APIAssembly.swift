@@ -1,0 +1,60 @@
+import API
+import ClusterCore
+import Logging
+import MariaDBClient
+import NIOCore
+import NIOPosix
+import Proxy
+import ReplicatedLog
+import WANLink
+
+/// Makes the HTTP API of a node.
+struct APIAssembly {
+    let configuration: Configuration
+    let logger: Logger
+
+    func make(_ node: Node, _ readiness: Readiness, _ proxy: MySQLProxy?) async throws -> HTTPAPI {
+        guard let bind = PeerAddress(configuration.api.bindAddress) else {
+            throw AgentError("api.bind_address = \(configuration.api.bindAddress) is not host:port")
+        }
+        let secret = node.context.identity.clusterSecret.hex
+        var settings = HTTPAPIConfiguration(
+            host: bind.host, port: bind.port, token: try configuration.apiSecret().map { APIToken($0) },
+            loopbackRole: configuration.loopbackRole, clusterSecret: APIToken(secret),
+            nodeID: node.context.identity.nodeID, writeTimeout: .milliseconds(configuration.api.writeTimeoutMs))
+        settings.tokens = node.credentials.apiTokens.directory
+        settings.socket = configuration.apiSocket
+        settings.members = { [network = node.context.network] member, loop, setup in
+            network.openTunnel(to: NodeNumber(member), on: loop, for: .api, initializer: setup) { _, _ in }
+        }
+        settings.passes = node.context.passes
+        settings.requestsPerSecond = configuration.api.rateLimitPerSecond
+        if let certificates = node.credentials.apiCertificates {
+            (settings.security, settings.trust) = (certificates.security, certificates.trust)
+        }
+        settings.data = configuration.apiData
+        settings.journal = node.context.journal
+        let (writes, queries) = try makePools()
+        return HTTPAPI(
+            settings,
+            cluster: NodeInformation(node: node, pool: writes, queries: queries, secret: secret, proxy: proxy),
+            administration: NodeAdministration(node: node, secret: secret),
+            group: MultiThreadedEventLoopGroup.singleton, logger: logger
+        ) { _ in readiness.reached(.api) }
+    }
+
+    /// Sessions of the application's account: queries that take long hold up no write.
+    private func makePools() throws -> (writes: SQLPool, queries: SQLPool) {
+        let database = configuration.database
+        let login = SQLConfiguration(
+            address: configuration.sqlAddress, user: database.user, password: try configuration.databasePassword(),
+            database: database.database)
+        let writes = SQLPool(
+            configuration.writing(login).trackingLastGTID(),
+            size: database.poolSize, deadline: .milliseconds(configuration.api.writeTimeoutMs), name: "writes")
+        let queries = SQLPool(
+            configuration.querying(login), size: database.poolSize,
+            deadline: .milliseconds(configuration.api.queryTimeoutMs), name: "queries")
+        return (writes, queries)
+    }
+}

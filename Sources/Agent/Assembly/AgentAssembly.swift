@@ -1,0 +1,130 @@
+import API
+import ClusterCore
+import Foundation
+import Logging
+import MariaDBWire
+import NIOCore
+import NIOPosix
+import Proxy
+import ReplicatedLog
+import WANLink
+
+/// Puts an agent together: its links and its log, then the node, then the proxy and the HTTP API, which talk to the node.
+/// docs/ARCHITECTURE.md has a picture of it.
+struct AgentAssembly {
+    let configuration: Configuration
+    let logger: Logger
+    let threads = NIOThreadPool(numberOfThreads: 4)
+
+    struct Agent {
+        var service: NodeService
+        /// Nil when `api.enabled` is false.
+        var api: HTTPAPI?
+        /// Nil when `proxy.enabled` is false.
+        var proxy: MySQLProxy?
+    }
+
+    init(configuration: Configuration, logger: Logger) {
+        self.configuration = configuration
+        self.logger = logger
+    }
+
+    func assemble(_ mode: StartMode) async throws -> Agent {
+        threads.start()
+        let directory = try DataDirectory.open(configuration.node.dataDirectory)
+        if case .join(let address, .some(let token)) = mode {
+            try await Enrolment(configuration: configuration, logger: logger).run(through: address, token: token)
+        }
+        for warning in configuration.warnings { logger.warning("\(warning)") }
+        await PreviousServer(paths: ServerPaths(dataDirectory: configuration.node.dataDirectory), logger: logger)
+            .waitUntilGone()
+        try StartChecks(configuration: configuration).run()
+        let store = try StateStore.open(in: directory)
+        let network = try await startNetwork()
+        let start = try await LogPreparation(
+            configuration: configuration, directory: directory, store: store, network: network,
+            attached: try databaseAssembly.attachedServer(number: NodeNumber(1)), logger: logger
+        ).run(mode)
+        let log = try StoredLog.open(directory.wal, options: try configuration.logOptions(), logger: logger)
+
+        let (failures, failureSink) = AsyncStream.makeStream(of: String.self, bufferingPolicy: .bufferingOldest(1))
+        let node = try await makeNode(start.identity, log, store, network) { failureSink.yield($0) }
+        await node.start()
+        if start.isCopyQuicker { await node.database?.rebuild.beginWithCopy() }
+
+        let readiness = Readiness(awaiting: services) { SystemdNotifier.send("READY=1\nSTATUS=running") }
+        let proxy =
+            configuration.proxy.enabled
+            ? try await ProxyAssembly(configuration: configuration, logger: logger).make(node, readiness) : nil
+        let api =
+            configuration.api.enabled
+            ? try await APIAssembly(configuration: configuration, logger: logger).make(node, readiness, proxy) : nil
+        return Agent(
+            service: NodeService(node: node, directory: directory, failures: failures, readiness: readiness), api: api,
+            proxy: proxy)
+    }
+
+    private var services: Set<Readiness.Service> {
+        var services: Set<Readiness.Service> = [.node]
+        if configuration.api.enabled { services.insert(.api) }
+        if configuration.proxy.enabled { services.insert(.proxy) }
+        return services
+    }
+
+    /// Each part is made of those before it. It reads some small files on the loop, which has nothing else to do yet.
+    ///
+    /// - Parameter failed: Called once, when the log cannot be written any more.
+    @NodeLoop
+    private func makeNode(
+        _ identity: Identity, _ log: StoredLog, _ store: StateStore, _ network: PeerNetwork,
+        failed: @escaping @Sendable (String) -> Void
+    ) async throws -> Node {
+        network.setIdentity(PeerIdentity(clusterID: identity.clusterID, number: identity.number, id: identity.nodeID))
+        let replica = try ReplicatedLog(
+            log, timing: configuration.raftConfiguration(identity.number), codec: configuration.logCodec,
+            now: Consensus.now)
+        let consensus = Consensus(
+            replica: replica, network: network, threads: threads,
+            compressesForLinks: configuration.link.compression == .lz4, logger: logger, failed: failed)
+        let relay = Relay(log: consensus.log, threads: threads, logger: logger)
+        let relayServer = try await startServer(of: relay, identity)
+        let context = NodeContext(
+            configuration: configuration, identity: identity, store: store, consensus: consensus, logger: logger)
+        return try Node(context, relay: relay, relayServer: relayServer)
+    }
+
+    private var databaseAssembly: DatabaseAssembly {
+        DatabaseAssembly(configuration: configuration, threads: threads, logger: logger)
+    }
+
+    /// Binds the port for members. Until there is a node, this one can ask others, and refuses what they ask.
+    private func startNetwork() async throws -> PeerNetwork {
+        if let problem = configuration.bindingProblem { throw AgentError("node.bind_address: \(problem)") }
+        var network = configuration.peerNetwork(logger: logger)
+        network.payloads = AppendCompression(codec: configuration.logCodec)
+        if configuration.usesTLS {
+            let material = try TLSLoader.load(configuration.tlsFiles, node: configuration.node.id)
+            network.security = try LinkSecurity(material)
+        }
+        return try await PeerNetwork.start(network, identity: nil, on: NodeLoop.eventLoop).get()
+    }
+
+    /// Lets databases connect to the relay.
+    @NodeLoop
+    private func startServer(of relay: Relay, _ identity: Identity) async throws -> BinlogServer {
+        guard let bind = PeerAddress(configuration.relay.bindAddress) else {
+            throw AgentError("relay.bind_address = \(configuration.relay.bindAddress) is not host:port")
+        }
+        let credentials = Credentials(user: "wolfscale_relay", password: identity.clusterSecret.prefix(16).hex)
+        do {
+            return try await BinlogServer.start(
+                BinlogServer.Configuration(
+                    host: bind.host, port: bind.port, credentials: credentials,
+                    serverID: 1024 + UInt32(identity.number.rawValue), logger: logger),
+                on: NodeLoop.eventLoop, delegate: relay
+            ).get()
+        } catch {
+            throw AgentError("the relay can't listen on \(bind): \(error); change relay.bind_address")
+        }
+    }
+}

@@ -1,0 +1,144 @@
+import ClusterCore
+import Foundation
+import Logging
+import NIOCore
+import ReplicatedLog
+import WANLink
+
+/// Sees to it that the node has a log before it runs: the one in its data directory, a new cluster's, or an empty one for a node
+/// that is let into a cluster.
+///
+/// A node without a usable log is a new member, whatever it was before. It gets a new log, a new number, and no vote until it has
+/// caught up.
+struct LogPreparation {
+    let configuration: Configuration
+    let directory: DataDirectory
+    let store: StateStore
+    let network: PeerNetwork
+    /// The server that somebody else set up; nil when the agent runs its own.
+    let attached: AttachedServer?
+    let logger: Logger
+
+    struct Start {
+        var identity: Identity
+        /// Of a new member: whether it should begin with a copy of the data instead of the long log.
+        var isCopyQuicker = false
+    }
+
+    func run(_ mode: StartMode) async throws -> Start {
+        let newLog = LogID(UInt64.random(in: 0 ... .max))
+        try takeOverPreviousRelease(newLog)
+        if try StoredLog.contents(of: directory.wal) == .orphanedSegments {
+            let aside = try directory.setLogAside()
+            logger.warning(
+                "the log has no metadata file, so it cannot be used. It was moved aside, and this node joins as a new member",
+                metadata: ["moved_to": "\(aside)"])
+        }
+        if let known = try StoredLog.metadata(in: directory.wal) {
+            try check(known.identity)
+            if case .join(let address, _) = mode { try await confirm(known, at: address) }
+            logger.notice(
+                "continuing as a member",
+                metadata: ["cluster": "\(known.identity.clusterName)"])
+            return Start(identity: known.identity)
+        }
+        switch mode {
+        case .bootstrap: return Start(identity: try await bootstrap(newLog))
+        case .join(let address, _): return try await join([address], newLog)
+        case .resume:
+            guard !configuration.cluster.peers.isEmpty else {
+                if hasDatabase { throw Self.databaseWithoutLog(directory) }
+                throw AgentError(
+                    "this node is not in a cluster yet. To create one, run `wolfscale start --bootstrap`. To join one, run "
+                        + "`wolfscale join HOST:PORT`, or list its members in cluster.peers")
+            }
+            return try await join(configuration.cluster.peers, newLog)
+        }
+    }
+
+    private func takeOverPreviousRelease(_ log: LogID) throws {
+        guard let previous = try store.previousLog(named: log) else { return }
+        if try StoredLog.contents(of: directory.wal) == .orphanedSegments {
+            try StoredLog.adopt(previous, in: directory.wal)
+            logger.notice("converted the data directory of an earlier release, which can no longer use it")
+        }
+        try store.forgetPreviousLog()
+    }
+
+    private func check(_ identity: Identity) throws(AgentError) {
+        if identity.nodeID != configuration.node.id {
+            throw AgentError(
+                "\(configuration.node.dataDirectory) belongs to the node \(identity.nodeID), but node.id is "
+                    + "\(configuration.node.id); correct node.id, or give this node a data_dir of its own")
+        }
+        if let name = configuration.cluster.name, name != identity.clusterName {
+            throw AgentError(
+                "\(configuration.node.dataDirectory) belongs to the cluster \(identity.clusterName), but cluster.name is "
+                    + "\(name); correct cluster.name, or give this node a data_dir of its own")
+        }
+    }
+
+    /// Whoever says `join` to a node that has a log may mean another cluster than the log's, or does not know that the node was
+    /// removed. If nobody answers there, the node goes on as what it was.
+    private func confirm(_ known: LogMetadata, at address: String) async throws {
+        let identity = known.identity
+        try await network.eventLoop.submit { [network] in
+            network.setIdentity(
+                PeerIdentity(clusterID: identity.clusterID, number: identity.number, id: identity.nodeID))
+        }.get()
+        let member = Member(
+            id: identity.nodeID, number: identity.number, role: configuration.node.role, site: configuration.node.site,
+            address: configuration.advertisedAddress(port: network.localPort), api: configuration.advertisedAPI)
+        let answer = await MemberClient(network: network, logger: logger).ask(.readdress(member), address)
+        guard case .success(.refused(let reason)) = answer else { return }
+        throw AgentError(
+            "\(address) does not accept this node: \(reason). This node has a log in \(directory.wal). To join as a new member, move "
+                + "\(configuration.node.dataDirectory) aside and run the command again")
+    }
+
+    /// Whether the agent installed a database here before.
+    private var hasDatabase: Bool {
+        configuration.database.managed
+            && FileManager.default.fileExists(atPath: configuration.node.dataDirectory + "/mariadb/mysql")
+    }
+
+    private static func databaseWithoutLog(_ directory: DataDirectory) -> AgentError {
+        AgentError(
+            "this node has a database but no log (\(directory.wal)). To return to its cluster, run "
+                + "`wolfscale join HOST:PORT` with the address of any other member")
+    }
+
+    /// The first entry of a new cluster's log is its membership: this node alone.
+    private func bootstrap(_ log: LogID) async throws -> Identity {
+        // An empty log and a full database do not fit: the first empty member could replace the data.
+        if hasDatabase { throw Self.databaseWithoutLog(directory) }
+        let held = try await attached?.heldTransactions()
+        if let held {
+            logger.notice(
+                "the server holds data; the cluster begins with it", metadata: ["position": "\(held.position)"])
+        }
+        let cluster = NewCluster(
+            configuration: configuration, port: network.localPort,
+            galera: try await BridgeAssembly.identify(configuration), logger: logger)
+        return try cluster.make(in: directory.wal, log: log, holding: held.map { NewCluster.Data(state: $0) })
+    }
+
+    private func join(_ addresses: [String], _ log: LogID) async throws -> Start {
+        let isNew = configuration.node.role.hasDatabase && configuration.database.managed && !hasDatabase
+        let applicant = PeerRequest.Applicant(
+            id: configuration.node.id, role: configuration.node.role, site: configuration.node.site,
+            address: configuration.advertisedAddress(port: network.localPort), api: configuration.advertisedAPI,
+            clusterName: configuration.cluster.name ?? "", galera: try await BridgeAssembly.identify(configuration),
+            log: log)
+        let welcome = try await MemberClient(network: network, logger: logger).join(applicant, through: addresses)
+        let identity = Identity(
+            clusterName: welcome.clusterName, clusterID: welcome.clusterID, nodeID: configuration.node.id,
+            number: welcome.number, clusterSecret: welcome.clusterSecret)
+        try RemovedMembers.learn(welcome.removed ?? [:], in: store)
+        try StoredLog.join(
+            in: directory.wal, log: log, identity: identity,
+            membership: MembershipRecord(position: welcome.position ?? .zero, membership: welcome.membership))
+        logger.notice("joined", metadata: ["cluster": "\(identity.clusterName)", "number": "\(identity.number)"])
+        return Start(identity: identity, isCopyQuicker: isNew && welcome.isCopyQuicker == true)
+    }
+}

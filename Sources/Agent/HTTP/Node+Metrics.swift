@@ -1,0 +1,236 @@
+import API
+import ClusterCore
+import Foundation
+import Probes
+import ReplicatedLog
+import WANLink
+
+/// What `GET /metrics` says of the node. docs/METRICS.md lists the names. Made from what is there anyway, when it is asked for.
+extension Node {
+    var metrics: [MetricFamily] {
+        let status = status
+        return identityMetrics(status) + raftMetrics(status) + memberMetrics + logMetrics(status)
+            + databaseMetrics(status) + linkMetrics(status.links) + tlsMetrics + bridgeMetrics(status.bridge)
+            + safetyMetrics(status)
+    }
+
+    private func safetyMetrics(_ status: NodeStatus) -> [MetricFamily] {
+        var families: [MetricFamily] = []
+        if let backups = database?.backups {
+            families += SafetyMetrics.backup(
+                status.backup, backups.schedule, trialDays: configuration.backup.checkDays, failures: backups.failures,
+                now: Date())
+        }
+        if let verification = status.verification {
+            // A bridge compares only when it is asked to.
+            families += SafetyMetrics.verification(
+                verification, everyHours: site == nil ? configuration.database.verifyHours : 0)
+        }
+        return families
+    }
+
+    private func identityMetrics(_ status: NodeStatus) -> [MetricFamily] {
+        [
+            .each(.gauge, "wolfscale_build_info", "Always 1. The label is the version of the agent.", [status]) {
+                (["version": $0.version], 1)
+            },
+            .each(.gauge, "wolfscale_node_info", "Always 1. The labels describe this node.", [status]) {
+                (
+                    [
+                        "node": $0.node.id, "cluster": $0.cluster.name, "role": $0.node.role.rawValue,
+                        "site": $0.node.site,
+                    ], 1
+                )
+            },
+            .gauge("wolfscale_healthy", "1 while GET /health answers 200.", health == .ok),
+            .gauge("wolfscale_warnings", "Number of warnings in GET /status.", UInt64(status.warnings.count)),
+            .gauge(
+                "wolfscale_orphans", "Transactions that this database had and the committed log has not.",
+                UInt64(status.orphans.reduce(0) { $0 + $1.transactions })),
+            .gauge(
+                "wolfscale_guarantee_broken", "1 after a commit went through without a majority.",
+                database?.guaranteeBroken != nil
+            ),
+        ]
+    }
+
+    private func raftMetrics(_ status: NodeStatus) -> [MetricFamily] {
+        [
+            .gauge("wolfscale_raft_term", "Current term.", status.raft.term.rawValue),
+            .gauge("wolfscale_raft_is_leader", "1 on the leader.", status.raft.state == "leader"),
+            .gauge("wolfscale_raft_has_leader", "1 while this node knows a leader.", status.raft.leaderID != nil),
+            .state(
+                "wolfscale_raft_state", "1 for the current state.",
+                ["leader", "follower", "candidate", "learner"], is: status.raft.state),
+            .counter(
+                "wolfscale_raft_elections_total", "Elections in which this node was a candidate.",
+                leadership.counters.elections),
+            .counter(
+                "wolfscale_raft_prevotes_total", "Rounds in which this node asked whether it would win an election.",
+                leadership.counters.preVotes),
+            .counter(
+                "wolfscale_raft_leader_changes_total", "New leaders that this node heard of.",
+                leadership.counters.leaderChanges),
+            .counter(
+                "wolfscale_raft_leaderships_total", "Times this node became leader.", leadership.counters.leaderships),
+        ]
+    }
+
+    private var memberMetrics: [MetricFamily] {
+        let members = clusterStatus.members
+        return [
+            .each(
+                .gauge, "wolfscale_members", "Members by state, as this node sees them.", MemberState.allCases
+            ) { state in (["state": state.rawValue], Double(members.filter { $0.state == state }.count)) },
+            .each(
+                .gauge, "wolfscale_member_match_lsn", "Last entry that the member has on disk; on the leader only.",
+                members
+            ) { member in member.matchLSN.map { (["member": member.id], Double($0.rawValue)) } },
+            .each(
+                .gauge, "wolfscale_member_applied_lsn",
+                "Last entry that the member's database has applied, as last heard.", members
+            ) { member in
+                member.appliedLSN.map { (["member": member.id], Double($0.rawValue)) }
+            },
+            .each(
+                .gauge, "wolfscale_member_last_contact_seconds", "Time since this node heard of the member.", members
+            ) { member in member.lastContactMS.map { (["member": member.id], Double($0) / 1_000) } },
+        ]
+    }
+
+    private func logMetrics(_ status: NodeStatus) -> [MetricFamily] {
+        let statistics = consensus.log.statistics
+        return [
+            .gauge("wolfscale_log_first_lsn", "The oldest entry in the log.", status.log.first.rawValue),
+            .gauge("wolfscale_log_last_lsn", "The newest entry in the log.", status.log.last.rawValue),
+            .gauge("wolfscale_log_durable_lsn", "Last entry on this disk.", status.log.durable.rawValue),
+            .gauge(
+                "wolfscale_log_committed_lsn", "Last entry that a majority has on disk.", status.log.committed.rawValue),
+            .gauge(
+                "wolfscale_log_applied_lsn", "Last entry that this database has applied.", status.log.applied.rawValue),
+            .gauge(
+                "wolfscale_log_unapplied_entries", "Entries that are committed, but not applied yet.",
+                status.lag.entries),
+            .gauge(
+                "wolfscale_log_apply_lag_seconds", "Age of the oldest entry that is not applied yet.",
+                status.lag.seconds),
+            .gauge("wolfscale_log_size_bytes", "Size of the log's files.", consensus.log.sizeBytes),
+            .gauge("wolfscale_log_size_max_bytes", "wal.max_size_mb.", UInt64(configuration.wal.maxSizeMB) << 20),
+            .counter("wolfscale_log_written_bytes_total", "Bytes written to the log.", statistics.bytes),
+            .counter("wolfscale_log_batches_total", "Batches written to the log.", statistics.batches),
+            .histogram(
+                "wolfscale_log_sync_duration_seconds", "Writing and syncing one group of batches.",
+                DurationHistogram.samples(
+                    bounds: Log.Statistics.timeBounds, counts: statistics.timeCounts,
+                    seconds: statistics.time / .seconds(1))),
+            .gauge(
+                "wolfscale_disk_takes_writes", "0 while the disk is too full.", flow.obstacle == nil),
+        ]
+    }
+
+    private func databaseMetrics(_ status: NodeStatus) -> [MetricFamily] {
+        [
+            .state(
+                "wolfscale_database_state", "1 for the current state of the database.",
+                ServingState.allCases.map(\.rawValue),
+                is: status.database.state),
+            .gauge("wolfscale_database_writable", "1 while the database takes writes.", status.database.writable),
+            .counter(
+                "wolfscale_capture_transactions_total", "Transactions taken from the local database.",
+                served.intake.transactions),
+            .counter(
+                "wolfscale_capture_bytes_total", "Of their events.", served.intake.bytes),
+            .gauge(
+                "wolfscale_commits_waiting", "Commits that wait for a majority.", UInt64(capture.waitingCount)),
+            .gauge("wolfscale_commits_waiting_bytes", "Of their events.", UInt64(capture.waitingBytes)),
+            .histogram(
+                "wolfscale_commit_duration_seconds", "How long commits waited for a majority.",
+                capture.intake.commitDurations.samples()),
+            .gauge(
+                "wolfscale_commits_throttled", "1 while commits wait for a slow follower.",
+                flow.throttleReason != nil),
+            .gauge("wolfscale_relay_sessions", "Databases that read from the log.", UInt64(relay.sessionCount)),
+            .counter("wolfscale_relay_entries_total", "Entries that databases read from the log.", relay.sentEntries),
+            .counter("wolfscale_relay_bytes_total", "Of their events.", relay.sentBytes),
+        ]
+    }
+
+    private func linkMetrics(_ links: [LinkRecord]) -> [MetricFamily] {
+        func each(
+            _ kind: MetricFamily.Kind, _ name: String, _ help: String, _ value: (LinkRecord) -> Double?
+        ) -> MetricFamily {
+            .each(kind, "wolfscale_link_\(name)", help, links) { link in value(link).map { (["peer": link.peer], $0) } }
+        }
+        return [
+            each(.gauge, "up", "1 while connected.") { $0.state == .down ? 0 : 1 },
+            .each(
+                .gauge, "wolfscale_link_state", "1 for the current state of the link.",
+                links.flatMap { link in LinkRecord.State.allCases.map { (link, $0) } }
+            ) { (["peer": $0.0.peer, "state": $0.1.rawValue], $0.0.state == $0.1 ? 1 : 0) },
+            each(.gauge, "rtt_seconds", "Round trip.") { $0.rttMS.map { $0 / 1_000 } },
+            each(.counter, "sent_raw_bytes_total", "Bytes sent, before the link's compression.") {
+                Double($0.bytesRaw)
+            },
+            each(.counter, "sent_wire_bytes_total", "Bytes sent, after the link's compression.") {
+                Double($0.bytesWire)
+            },
+            each(.counter, "resent_bytes_total", "Bytes of the log that were sent again.") { Double($0.bytesResent) },
+            each(.gauge, "credit_bytes", "How much more the peer accepts now.") { Double($0.creditBytes) },
+            each(.gauge, "queued_bytes", "Waiting to be sent.") { Double($0.queuedBytes) },
+            each(.gauge, "catch_up_bytes", "What the member still lacks, while it is far behind.") {
+                $0.catchUp.map { Double($0.bytesLeft) } ?? 0
+            },
+        ]
+    }
+
+    private var tlsMetrics: [MetricFamily] {
+        guard let material = credentials.certificates?.material else { return [] }
+        return [
+            .gauge(
+                "wolfscale_tls_certificate_end_seconds", "When this node's certificate ends, since 1970.",
+                material.certificate.notAfter.timeIntervalSince1970),
+            .gauge(
+                "wolfscale_tls_ca_end_seconds", "When the last trusted authority ends, since 1970.",
+                material.authoritiesEnd.timeIntervalSince1970),
+        ]
+    }
+
+    private func bridgeMetrics(_ bridge: BridgeStatus?) -> [MetricFamily] {
+        guard let own = bridge?.sites.first else { return [] }
+        let verdicts = [
+            "healthy", "degraded", "donor", "joining", "desynced", "non-primary", "rejecting", "unreachable",
+            "mismatched",
+        ]
+        func each(
+            _ kind: MetricFamily.Kind, _ name: String, _ help: String, _ value: (GaleraNodeStatus) -> Double?
+        ) -> MetricFamily {
+            .each(kind, "wolfscale_galera_\(name)", help, own.nodes) { node in
+                value(node).map { (["endpoint": node.endpoint], $0) }
+            }
+        }
+        return [
+            .each(
+                .gauge, "wolfscale_galera_verdict", "1 for the current verdict on the node.",
+                own.nodes.flatMap { node in verdicts.map { (node, $0) } }
+            ) { (["endpoint": $0.0.endpoint, "verdict": $0.1], $0.0.verdict == $0.1 ? 1 : 0) },
+            each(.gauge, "in_use", "1 for the node that the bridge uses.") { $0.inUse ? 1 : 0 },
+            each(.gauge, "read_only", "1 where read_only is on.") { $0.readOnly ? 1 : 0 },
+            each(.gauge, "receive_queue", "wsrep_local_recv_queue.") { Double($0.receiveQueue) },
+            each(.counter, "flow_control_paused_seconds_total", "wsrep_flow_control_paused_ns.") {
+                Double($0.flowControlPausedNs) / 1e9
+            },
+            each(.gauge, "rtt_seconds", "Round trip to the node.") { $0.roundTripMS.map { $0 / 1_000 } },
+            .counter(
+                "wolfscale_bridge_errant_total", "Transactions that only one node of the cluster has; not shipped.",
+                own.capture?.errant ?? 0),
+            .gauge(
+                "wolfscale_bridge_capture_paused", "1 while the bridge waits for room in the log.",
+                own.capture?.paused ?? false),
+            .gauge(
+                "wolfscale_bridge_channel_running", "1 while the replica channel runs.", own.channel?.running ?? false),
+            .gauge(
+                "wolfscale_bridge_channel_lag_seconds", "How far the replica channel is behind.",
+                own.channel?.secondsBehind.map { Double($0) }),
+        ]
+    }
+}

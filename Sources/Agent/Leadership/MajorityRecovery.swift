@@ -1,0 +1,144 @@
+import API
+import ClusterCore
+import Foundation
+import Logging
+import NIOCore
+import ReplicatedLog
+
+/// Going on without a majority, when most hosts are lost. Confirmed writes that only they had are missing then, so a person has to say
+/// that they are lost: a cut line looks the same.
+@NodeLoop
+final class MajorityRecovery: NodePart {
+    let context: NodeContext
+
+    init(_ context: NodeContext) { self.context = context }
+
+    func recover(_ request: RecoveryRequest) async throws(AdministrationError) -> RecoveryPlan {
+        if let site = request.site {
+            guard site == configuration.node.site else {
+                throw .refused(
+                    reason:
+                        "this host belongs to \(siteName(configuration.node.site)). Run the command on a host of \(siteName(site))"
+                )
+            }
+            if let ahead = memberAhead, ahead.role.hasDatabase, ahead.site == site {
+                return try await recover(request, at: ahead)
+            }
+        }
+        let plan = try recoveryPlan()
+        if request.dryRun == true { return plan }
+        let lost = Set(request.site == nil ? request.lost ?? [] : plan.absent.map(\.id))
+        let silent = Set(plan.absent.filter(\.role.votes).map(\.id))
+        if let wrong = lost.subtracting(plan.absent.map(\.id)).first {
+            let answers = plan.present.contains(wrong)
+            throw .refused(reason: answers ? "\(wrong) answers, so it is not lost" : "there is no member \(wrong)")
+        }
+        guard silent.isSubset(of: lost) else {
+            let missing = silent.subtracting(lost).sorted().joined(separator: ", ")
+            throw .refused(
+                reason: "\(missing) may still run and take writes. If the host is really lost, name it too: --lost "
+                    + silent.sorted().joined(separator: ","))
+        }
+        try becomeCluster(lost: lost.sorted(), site: request.site)
+        return plan
+    }
+
+    /// Another member that answers and has more of the log.
+    private var memberAhead: Member? {
+        let own = consensus.raft.log.end
+        return consensus.raft.membership.members.first { member in
+            guard member.number != identity.number, let report = context.recentReport(of: member.number),
+                let term = report.lastTerm
+            else { return false }
+            return (term, report.last) > (own.term, own.lsn)
+        }
+    }
+
+    private func recover(
+        _ request: RecoveryRequest, at member: Member
+    ) async throws(AdministrationError) -> RecoveryPlan {
+        let client = MemberClient(network: context.network, logger: logger)
+        switch await client.ask(.recover(id: identity.nodeID, request), member.address) {
+        case .success(.recovery(let plan)): return plan
+        case .success(.refused(let reason)): throw .refused(reason: "\(member.id): \(reason)")
+        case let answer:
+            throw .unavailable(reason: "\(member.id), which has more of the log, says: \(answer)", retryAfterSeconds: 1)
+        }
+    }
+
+    private func recoveryPlan() throws(AdministrationError) -> RecoveryPlan {
+        let raft = consensus.raft
+        guard !context.isInBridge else {
+            throw .refused(reason: "a site of a Galera bridge takes over by: wolfscale switchover --force")
+        }
+        guard configuration.node.role.hasDatabase else {
+            throw .refused(reason: "this node has no database; run the command on one that has")
+        }
+        guard raft.divergedAt == nil else {
+            throw .refused(reason: "this node's log differs from the cluster's; run the command on another member")
+        }
+        let others = raft.membership.members.filter { $0.number != identity.number }.sorted { $0.id < $1.id }
+        let present = others.filter { context.recentReport(of: $0.number) != nil }
+        let answering = present.filter(\.role.votes).count + (raft.ownRole?.votes == true ? 1 : 0)
+        if answering >= raft.membership.quorum {
+            throw .refused(
+                reason: "a majority of the voters answers, so nothing has to be given up. Remove lost members by: "
+                    + "wolfscale members remove NODE")
+        }
+        if let ahead = memberAhead {
+            throw .refused(
+                reason: ahead.role.hasDatabase
+                    ? "\(ahead.id) has more of the log than this node; run the command there"
+                    : "the witness \(ahead.id) has more of the log than this node, and no database. If no other member can be brought "
+                        + "back, stop its agent and name it as lost")
+        }
+        let (gtid, time) = lastTransaction()
+        return RecoveryPlan(
+            node: identity.nodeID, lastLSN: raft.last, gtid: gtid, lastWrittenAt: time,
+            absent: others.filter { other in !present.contains { $0.number == other.number } }.map { member in
+                let report = context.reports[member.number]
+                return RecoveryPlan.Absent(
+                    id: member.id, role: member.role, lastLSN: report?.content.last,
+                    silentForSeconds: report.map { Consensus.now.duration(since: $0.at) / .seconds(1) })
+            }, present: present.map(\.id))
+    }
+
+    private func lastTransaction() -> (gtid: String, time: String?) {
+        let log = consensus.log
+        do {
+            let gtid = try log.state(through: log.last).position.description
+            let header = log.last >= log.first ? try log.headers(from: log.last, limit: 1).last : nil
+            let time = header?.appendedMs.map { Date(timeIntervalSince1970: Double($0) / 1_000).formatted(.iso8601) }
+            return (gtid, time)
+        } catch { return ("", nil) }
+    }
+
+    /// This node is the only voter from now on, in a later era of terms. The others learn from it, and vote again once they have caught
+    /// up. One that comes back with writes of its own stops taking more, and keeps them until a person has looked.
+    ///
+    /// - Parameter site: the primary one from now on. If its members only followed before, they vote, too.
+    private func becomeCluster(lost: [String], site: String?) throws(AdministrationError) {
+        let raft = consensus.raft
+        let onlyFollowed = !raft.membership.members.contains {
+            $0.site == site && ($0.role == .voter || $0.promoteTo == .voter)
+        }
+        let members = raft.membership.members.map { member in
+            var member = member
+            let role = member.promoteTo ?? member.role
+            let isOwn = member.number == identity.number
+            member.role = isOwn ? .voter : .learner
+            member.promoteTo = isOwn || role == .learner ? nil : role
+            if !isOwn, onlyFollowed, member.site == site { member.promoteTo = .voter }
+            return member
+        }
+        let text =
+            "recovered without \(lost.joined(separator: ", ")): this node's data is the cluster's, through entry \(raft.last)"
+        logger.critical("\(text)")
+        context.record("recovery", text)
+        do {
+            var membership = Membership(members)
+            membership.primarySite = site ?? raft.membership.primarySite.map { _ in configuration.node.site }
+            consensus.handle(.forceMembership(membership, bytes: try Entry(membership: membership).body.readableBytes))
+        } catch { throw .unavailable(reason: "\(error)", retryAfterSeconds: 1) }
+    }
+}

@@ -1,0 +1,188 @@
+import API
+import ClusterCore
+import Foundation
+import Logging
+import NIOCore
+import ReplicatedLog
+import WANLink
+
+/// What the parts of a node share: who it is, its log, and what it knows of the other members.
+@NodeLoop
+final class NodeContext {
+    let configuration: Configuration
+    let identity: Identity
+    let logger: Logger
+    let store: StateStore
+    let history: History
+    let consensus: Consensus
+    let network: PeerNetwork
+    let administration: MembershipAdministration
+    let removedMembers: RemovedMembers
+    /// Between the HTTP APIs of the members.
+    let passes: MemberPasses
+    weak var speaker: (any NodeSpeaker)?
+
+    /// What the other members last said of themselves.
+    var reports: [NodeNumber: ReceivedReport] = [:]
+    /// Kept when a member's agent ends, unlike its report.
+    var lastHeard: [NodeNumber: ClusterCore.Instant] = [:]
+    /// Whether automatic repairs wait for an administrator.
+    var pause = Pause() { didSet { onPause?() } }
+    var onPause: (@NodeLoop () -> Void)?
+    /// Tells the proxy that another database may take writes or reads now.
+    var onChange: (@NodeLoop () -> Void)?
+    var isStopping = false
+
+    init(configuration: Configuration, identity: Identity, store: StateStore, consensus: Consensus, logger: Logger) {
+        self.configuration = configuration
+        self.identity = identity
+        self.logger = logger
+        self.store = store
+        self.consensus = consensus
+        history = History(store, logger: logger)
+        network = consensus.network
+        removedMembers = RemovedMembers(store: store, logger: logger)
+        administration = MembershipAdministration(
+            consensus: consensus, identity: identity, removedMembers: removedMembers, logger: logger)
+        passes = MemberPasses(own: identity.number.rawValue)
+        loadPause()
+    }
+
+    // MARK: The members
+
+    /// The present leader; nil while none is known.
+    var leader: Member? { consensus.raft.leader.flatMap { consensus.replica.membership[$0] } }
+
+    /// Whether this node leads and no other can have become leader by now.
+    var holdsLease: Bool {
+        guard consensus.raft.role == .leader, let until = consensus.raft.leaderKnownUntil else { return false }
+        return Consensus.now < until
+    }
+
+    var others: [Member] { consensus.raft.membership.members.filter { $0.number != identity.number } }
+
+    /// Of a bridge.
+    var otherSite: Member? { others.first(where: \.role.hasDatabase) }
+
+    var isOnlyDatabase: Bool { consensus.raft.membership.members.count(where: \.role.hasDatabase) == 1 }
+
+    /// A witness is, too.
+    var isInBridge: Bool { consensus.raft.membership.members.contains { $0.galera != nil } }
+
+    // MARK: Their reports
+
+    func recentReport(of peer: NodeNumber) -> PeerReport? {
+        reports[peer]?.recent(Consensus.now)
+    }
+
+    /// This node and those that it has heard of lately.
+    var answeringMembers: Set<NodeNumber> {
+        Set(reports.keys.filter { recentReport(of: $0) != nil }).union([identity.number])
+    }
+
+    /// Of this node, too.
+    func report(of member: NodeNumber) -> PeerReport? {
+        member == identity.number ? speaker?.ownReport : recentReport(of: member)
+    }
+
+    func sendReport() {
+        guard var report = speaker?.ownReport else { return }
+        do {
+            for member in others {
+                report.apiKey = passes.key(for: member.number.rawValue)
+                network.sendControl(PeerMessage.encode(report: try ByteBuffer(json: report)), to: member.number)
+                // It may answer to an old address of this node.
+                if consensus.raft.role == .leader, recentReport(of: member.number) == nil {
+                    tellMembership(to: member.number, whoKnows: .zero)
+                }
+            }
+        } catch { logger.warning("cannot report to the other members", metadata: ["error": "\(error)"]) }
+    }
+
+    /// A member that was away may not know those who lead now, and would refuse them. Whom it still knows tells it.
+    func tellMembership(to peer: NodeNumber, whoKnows known: LSN?) {
+        guard let known, let record = consensus.replica.committedMembership, record.position.lsn > known else { return }
+        do {
+            network.sendControl(PeerMessage.encode(membership: try ByteBuffer(json: record)), to: peer)
+        } catch { logger.warning("cannot tell a member the membership", metadata: ["error": "\(error)"]) }
+    }
+
+    func told(_ record: ByteBuffer, by peer: NodeNumber) {
+        do { consensus.told(try record.decodeJSON(MembershipRecord.self)) } catch {
+            logger.warning("cannot read a membership", metadata: ["peer": "\(peer)", "error": "\(error)"])
+        }
+    }
+
+    // MARK: Members for which the log begins too late
+
+    /// As this node knows it, if it leads.
+    var leftBehind: [NodeNumber] {
+        guard consensus.raft.role == .leader else { return [] }
+        return consensus.raft.peers.filter { $0.state == .needsProvision }.map(\.peer)
+    }
+
+    /// Whether the leader says so of this node.
+    var isLeftBehind: Bool {
+        guard let leader = consensus.raft.leader, let report = reports[leader] else { return false }
+        return report.content.leftBehind?.contains(identity.number) ?? false
+    }
+
+    /// The log of the cluster no longer has what this node's needs next: begin at what is committed now. From here on this node
+    /// stores everything itself, however long the copy takes.
+    func beginLogAnew() async throws {
+        guard leader != nil else { throw AgentError("the cluster has no leader at the moment") }
+        let answer = await askLeader(.baseline(id: identity.nodeID))
+        guard case .success(.baseline(let baseline, let term)) = answer else {
+            throw AgentError("the leader does not say where the log begins: \(answer)")
+        }
+        consensus.install(baseline, asOf: term)
+        logger.notice(
+            "starting a new log at the position of the copied database", metadata: ["lsn": "\(baseline.position.lsn)"])
+    }
+
+    /// Where a log that begins now begins: at what the cluster has committed.
+    func answerBaseline() throws -> PeerAnswer {
+        let raft = consensus.raft
+        let lsn = try consensus.log.start(ofCopyAt: raft.committed)
+        guard raft.role == .leader, raft.noOpCommitted, let term = raft.log.term(at: lsn),
+            let record = consensus.replica.committedMembership
+        else { return .tryLater(reason: "the cluster has no settled leader at the moment") }
+        guard record.position.lsn <= lsn else { return .tryLater(reason: "a large transaction is under way") }
+        let baseline = Baseline(
+            position: LogPosition(lsn: lsn, term: term), membership: record,
+            state: try consensus.log.state(through: lsn))
+        return .baseline(baseline, asOf: raft.term)
+    }
+
+    // MARK: The history
+
+    func record(_ kind: String, _ reason: String, at time: Date = Date()) {
+        history.record(
+            Event(time: time, kind: kind, reason: reason, term: consensus.raft.term, lsn: consensus.raft.committed))
+    }
+
+    /// Who did what, or was refused; from any thread.
+    nonisolated var journal: @Sendable (String) -> Void {
+        { line in NodeLoop.enqueue { self.record("access", line) } }
+    }
+}
+
+/// Speaks for the whole node, which no part can do.
+@NodeLoop
+protocol NodeSpeaker: AnyObject, Sendable {
+    var ownReport: PeerReport { get }
+    func answer(_ request: PeerRequest) async -> PeerAnswer
+}
+
+/// Has short names for what nearly every line needs of its context.
+@NodeLoop
+protocol NodePart: AnyObject, Sendable {
+    var context: NodeContext { get }
+}
+
+extension NodePart {
+    var configuration: Configuration { context.configuration }
+    var identity: Identity { context.identity }
+    var consensus: Consensus { context.consensus }
+    var logger: Logger { context.logger }
+}

@@ -1,0 +1,150 @@
+import API
+import ClusterCore
+import NIOCore
+import Proxy
+import ReplicatedLog
+import WANLink
+
+/// Who may connect, and who may ask for what.
+extension Node {
+    nonisolated func peerNetwork(_ network: PeerNetwork, authorize hello: PeerHello) -> String? {
+        NodeLoop.assumeIsolated {
+            let membership = consensus.replica.membership
+            guard let number = hello.number, let member = membership[number] else {
+                return "\(hello.id) is not a member of this cluster; it joins with: wolfscale join HOST:PORT"
+            }
+            guard member.id == hello.id else { return "member \(number) is \(member.id), not \(hello.id)" }
+            return context.removedMembers.objection(to: hello.certificate)
+        }
+    }
+
+    nonisolated func peerNetwork(_ network: PeerNetwork, idOf peer: NodeNumber) -> String? {
+        NodeLoop.assumeIsolated { consensus.replica.membership[peer]?.id }
+    }
+
+    nonisolated func peerNetwork(_ network: PeerNetwork, tunnelFor hello: PeerHello) -> TunnelTarget {
+        NodeLoop.assumeIsolated {
+            if let objection = unknownMember(hello) { return .refused(objection) }
+            if hello.purpose == .api {
+                return configuration.apiSocket.map { .socketFile($0) } ?? .refused("\(identity.nodeID) has no HTTP API")
+            }
+            return configuration.proxy.tunnel
+                ? served.tunnelTarget : .refused("proxy.tunnel is off at \(identity.nodeID); set it on all members")
+        }
+    }
+
+    nonisolated func peerNetwork(_ network: PeerNetwork, copyFor hello: PeerHello) -> CopyStream {
+        NodeLoop.assumeIsolated { unknownMember(hello).map { .refused($0) } ?? served.openCopy(for: hello.id) }
+    }
+
+    /// A node that has just joined lets members' lines in before its log says who they are. Its data can wait.
+    private func unknownMember(_ hello: PeerHello) -> String? {
+        hello.number.flatMap { consensus.raft.membership[$0] } == nil
+            ? "\(identity.nodeID) does not know \(hello.id) as a member" : nil
+    }
+
+    nonisolated func peerNetwork(
+        _ network: PeerNetwork, request: ByteBuffer, from hello: PeerHello
+    ) -> EventLoopFuture<ByteBuffer> {
+        let promise = network.eventLoop.makePromise(of: ByteBuffer.self)
+        promise.completeWithTask {
+            let known: PeerRequest
+            do { known = try request.decodeJSON(PeerRequest.self) } catch { return try ByteBuffer(json: Self.unknown) }
+            return try ByteBuffer(json: await self.answer(known, from: hello))
+        }
+        return promise.futureResult
+    }
+
+    private nonisolated static let unknown = PeerAnswer.refused(
+        reason: "this member's release does not know the request; run the same release on all members")
+
+    private func answer(_ request: PeerRequest, from hello: PeerHello) async -> PeerAnswer {
+        if !hello.clusterID.isEmpty, hello.clusterID != identity.clusterID {
+            return .refused(
+                reason:
+                    "this is the cluster \(identity.clusterName) (\(identity.clusterID)), and \(hello.id) belongs to "
+                    + "another one (\(hello.clusterID))")
+        }
+        guard context.network.isSecured, let certificates = credentials.certificates else {
+            return await answerAdmitted(request, from: hello)
+        }
+        let answer = await answerSecured(request, from: hello, certificates.enrolment)
+        if case .refused(let reason) = answer { certificates.refused(hello, reason) }
+        return answer
+    }
+
+    private func answerSecured(
+        _ request: PeerRequest, from hello: PeerHello, _ enrolment: CertificateEnrolment
+    ) async -> PeerAnswer {
+        if case .enrol(let applicant) = request {
+            return await enrolment.answer(applicant, members: Set(consensus.raft.membership.members.map(\.id)))
+        }
+        let objection =
+            request.objection(to: hello.certificate) ?? context.removedMembers.objection(to: hello.certificate)
+        if let objection { return .refused(reason: objection) }
+        return await answerAdmitted(request, from: hello)
+    }
+
+    private func answerAdmitted(_ request: PeerRequest, from hello: PeerHello) async -> PeerAnswer {
+        switch request {
+        case .join, .readdress, .enrol: break
+        case .rebuild, .baseline, .checks, .accounts, .session, .site, .renew, .recover:
+            if let objection = peerNetwork(context.network, authorize: hello) { return .refused(reason: objection) }
+        }
+        return await answer(request)
+    }
+
+    private var noDatabase: PeerAnswer { .refused(reason: "\(identity.nodeID) has no database of its own") }
+
+    /// Answers a caller that may ask for it.
+    func answer(_ request: PeerRequest) async -> PeerAnswer {
+        switch request {
+        // A new member would answer to the old address, and never hear of the new one.
+        case .join where consensus.raft.role == .leader && address.readdressed != nil:
+            return .tryLater(reason: "the leader has a new address, and is about to tell it")
+        case .join:
+            let answer = await context.administration.answer(request)
+            guard case .welcome(var welcome) = answer else { return answer }
+            welcome.isCopyQuicker = await permits.isCopyQuicker()
+            return .welcome(welcome)
+        case .readdress, .enrol: return await context.administration.answer(request)
+        case .renew(let id, let request, let isWanted):
+            return await credentials.certificates?.enrolment.renew(id, request, isWanted: isWanted)
+                ?? .refused(reason: "members talk without TLS here")
+        case .rebuild(let id, let isWanted): return permits.answer(toRebuild: id, isWanted: isWanted)
+        case .baseline: do { return try context.answerBaseline() } catch { return .tryLater(reason: "\(error)") }
+        case .checks(_, let run, let lsn): return await database?.verification.checks(run, through: lsn) ?? noDatabase
+        case .accounts(_, let user): return await database?.accounts(named: user) ?? noDatabase
+        case .recover(_, let request):
+            do throws(AdministrationError) {
+                return .recovery(try await MajorityRecovery(context).recover(request))
+            } catch {
+                return .refused(reason: error.reason)
+            }
+        case .session(_, let question): return .session(await proxy?.find(question))
+        case .site(_, let request):
+            guard let site else { return .refused(reason: "there is no Galera cluster here") }
+            return await site.verification.fed.answer(request)
+        }
+    }
+}
+
+extension PeerRequest {
+    /// What a caller with this verified certificate, or none, may not ask; nil when it may.
+    func objection(to certificate: CertificateDetails?) -> String? {
+        let subject =
+            switch self {
+            case .join(let applicant): applicant.id
+            case .readdress(let member): member.id
+            case .rebuild(let id, _), .baseline(let id), .checks(let id, _, _), .accounts(let id, _),
+                .session(let id, _), .site(let id, _), .renew(let id, _, _), .recover(let id, _):
+                id
+            case .enrol: ""
+            }
+        guard let name = certificate?.name else {
+            return "this cluster uses TLS, and \(subject) has no certificate yet; it joins with a token: run "
+                + "`wolfscale cert token` where the CA's key is, then `wolfscale join HOST:PORT --token TOKEN`"
+        }
+        return name == subject ? nil : "the certificate is \(name)'s, and it asks for \(subject)"
+    }
+}

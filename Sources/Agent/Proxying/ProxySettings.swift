@@ -1,0 +1,51 @@
+import Foundation
+import NIOCore
+import Proxy
+import WANLink
+
+/// The proxy's settings out of the configuration's.
+enum ProxySettings {
+    static func make(_ configuration: Configuration, number: UInt16) throws -> ProxyConfiguration {
+        let proxy = configuration.proxy
+        guard let bind = PeerAddress(proxy.bindAddress) else {
+            throw AgentError("proxy.bind_address = \(proxy.bindAddress) is not host:port")
+        }
+        var settings = ProxyConfiguration(
+            host: bind.host == "*" ? "0.0.0.0" : bind.host, port: bind.port, number: number)
+        settings.readConsistency = proxy.readConsistency
+        settings.connectionsMax = proxy.maxConnections
+        settings.failoverWait = .milliseconds(Int64(proxy.failoverWaitMs))
+        settings.causalTimeout = .milliseconds(Int64(proxy.causalTimeoutMs))
+        settings.resolvesLoopback = resolvesLoopback(configuration.database)
+        let loops = max(1, System.coreCount)
+        settings.poolMax = (proxy.pool + loops - 1) / loops
+        settings.proxyProtocolNetworks = proxy.proxyProtocolNetworks.compactMap { IPNetwork($0) }
+        settings.tellsClientAddress = proxy.proxyProtocolToServer
+        settings.databasesTakeHeaders = configuration.database.managed && configuration.replication.mode == .quorum
+        settings.allowsStaleReads = proxy.staleReads == .allow
+        if let certificate = proxy.tlsCertificate, let key = proxy.tlsPrivateKey {
+            try settings.useTLS(certificate: certificate, privateKey: key)
+        } else {
+            // MariaDB's clients of 11.4 and later refuse a server without TLS.
+            let own = try CertificateAuthority.selfSigned(name: "wolfscale-proxy")
+            try settings.useTLS(certificatePEM: own.certificatePEM, privateKeyPEM: own.keyPEM)
+        }
+        settings.requiresTLS = proxy.tlsRequired
+        settings.databaseTLS = try databaseTLS(proxy)
+        return settings
+    }
+
+    /// The agent's own servers run with `skip_name_resolve`, unless the user wants it otherwise.
+    private static func resolvesLoopback(_ database: Configuration.Database) -> Bool {
+        let skips = ServerOptions.value(of: "skip_name_resolve", in: database.serverOptions) ?? "ON"
+        return !database.managed || ["OFF", "0", "FALSE"].contains(skips.uppercased())
+    }
+
+    private static func databaseTLS(_ proxy: Configuration.Proxy) throws -> DatabaseTLS? {
+        switch proxy.databaseTLS {
+        case .off: nil
+        case .required: try DatabaseTLS(proxy.databaseTLSCA.map { .authority($0) } ?? .anybody)
+        case .verify: try DatabaseTLS(.name(authority: proxy.databaseTLSCA))
+        }
+    }
+}

@@ -1,0 +1,109 @@
+import API
+import ClusterCore
+import NIOCore
+import Probes
+import Proxy
+import ReplicatedLog
+import WANLink
+
+/// Makes what the proxy knows of the cluster out of what the node knows, and tells it when that changes.
+@NodeLoop
+final class ProxyTopology {
+    /// Whose database takes writes: a new key is a new epoch, and sessions move.
+    private struct Key: Equatable {
+        var leader: NodeNumber
+        var term: Term
+        var address: BackendAddress
+    }
+
+    private let context: NodeContext
+    private let served: any Served
+    private let proxy: MySQLProxy
+    private var key: Key?
+    private var epoch: UInt64 = 0
+    private var told: ProxyView?
+    /// Since when no leader is known.
+    private var leaderlessSince: ClusterCore.Instant?
+
+    init(_ context: NodeContext, served: any Served, proxy: MySQLProxy) {
+        self.context = context
+        self.served = served
+        self.proxy = proxy
+    }
+
+    func refresh() {
+        let view = view
+        guard view != told else { return }
+        told = view
+        proxy.update(view)
+    }
+
+    /// Tells the proxy until when reads at the leader may count on its being the leader.
+    func renewLease() {
+        let now = Consensus.now
+        let left = context.consensus.raft.leaderKnownUntil.map { $0.duration(since: now) } ?? .zero
+        proxy.trustLeader(for: .nanoseconds(Int64(min(left, Raft.leaseMax) / .nanoseconds(1))))
+    }
+
+    private var view: ProxyView {
+        var view = ProxyView(reason: reason)
+        if let now = leader {
+            if now != key {
+                key = now
+                epoch += 1
+            }
+            view.leader = ProxyView.Leader(address: now.address, epoch: epoch)
+            view.reason = ""
+            leaderlessSince = nil
+        } else {
+            leaderlessSince = leaderlessSince ?? Consensus.now
+        }
+        view.replicas = replica.map { [ProxyView.Replica(address: $0)] } ?? []
+        return view
+    }
+
+    private var leader: Key? {
+        let raft = context.consensus.raft
+        if raft.role == .leader {
+            return served.writableAddress.map { Key(leader: context.identity.number, term: raft.term, address: $0) }
+        }
+        guard let number = raft.leader, let report = context.reports[number]?.content, report.database == .primary,
+            report.term == raft.term, let member = raft.membership[number]
+        else { return nil }
+        // A bridge's site may have lost all nodes that take writes.
+        if report.site != nil, report.sql == nil { return nil }
+        return Key(leader: number, term: raft.term, address: context.address(of: member, report))
+    }
+
+    private var replica: BackendAddress? {
+        guard context.consensus.raft.role != .leader, let own = served.readableAddress else { return nil }
+        let bound = context.configuration.proxy.maxStalenessSeconds
+        guard bound > 0 else { return own.address }
+        var behind = Duration.seconds(own.secondsBehind)
+        if let leaderlessSince { behind += Consensus.now.duration(since: leaderlessSince) }
+        return behind <= .seconds(bound) ? own.address : nil
+    }
+
+    private var reason: String {
+        let raft = context.consensus.raft
+        guard let number = raft.leader else { return "no member is leader" }
+        let id = raft.membership[number]?.id ?? "\(number)"
+        return "\(id) leads, and its database is not writable yet"
+    }
+}
+
+extension NodeContext {
+    /// Another machine's database is reached through that machine's agent if so configured; then it may listen on loopback only.
+    fileprivate func address(of member: Member, _ report: PeerReport) -> BackendAddress {
+        if configuration.proxy.tunnel { return .member(member.number.rawValue) }
+        guard let sql = report.sql.flatMap({ PeerAddress($0) }) else { return .member(member.number.rawValue) }
+        let isElsewhere = PeerAddress(member.address).map { !$0.isLoopback } ?? true
+        return sql.isLoopback && isElsewhere
+            ? .member(member.number.rawValue) : .tcp(host: sql.host, port: sql.port)
+    }
+
+    func databaseAddress(of number: NodeNumber) -> BackendAddress? {
+        guard let member = consensus.raft.membership[number], let report = reports[number]?.content else { return nil }
+        return address(of: member, report)
+    }
+}

@@ -1,0 +1,97 @@
+import API
+import ClusterCore
+import Foundation
+import Proxy
+import ReplicatedLog
+import WANLink
+
+/// What a node serves: a database of its own, a Galera site, or nothing.
+@NodeLoop
+protocol Served: LogApplier {
+    func start()
+    /// Twice a second.
+    func runPeriodicTasks()
+    /// Ends it so that no commit can pass any more. (I5)
+    func stop() async throws
+
+    /// Where its transactions enter the log.
+    var intake: LogIntake { get }
+    func committed(through lsn: LSN)
+    func noticed(_ notice: RaftNotice)
+
+    var state: ServingState { get }
+    /// How old the oldest transaction is that it has not applied; nil when that is not known.
+    var lagSeconds: Double? { get }
+    var status: NodeStatus.Database { get }
+    var health: Health { get }
+    /// Nil while it does its job.
+    var problem: MemberProblem? { get }
+    var warnings: [String] { get }
+    var orphans: OrphanExport? { get }
+    var comparison: (any RowComparison)? { get }
+
+    func fill(_ report: inout PeerReport)
+    func heard(_ report: PeerReport, fromLeader: Bool)
+    /// For another member.
+    func openCopy(for id: String) -> CopyStream
+    var tunnelTarget: TunnelTarget { get }
+
+    /// Where this host's proxy sends writes, or reads; nil while it takes none.
+    var writableAddress: BackendAddress? { get }
+    var readableAddress: (address: BackendAddress, secondsBehind: Int)? { get }
+}
+
+/// `wolfscale verify`.
+@NodeLoop
+protocol RowComparison: AnyObject, Sendable {
+    var status: VerificationStatus { get }
+    func begin(_ request: VerificationRequest) throws(AdministrationError) -> VerificationStatus
+    func cancel() -> VerificationStatus
+}
+
+extension Verification: RowComparison {}
+extension BridgeVerification: RowComparison {}
+
+/// Why a member does not do its job, what the agent is doing about it, and what a person can do.
+struct MemberProblem {
+    var reason: String
+    var action: String?
+    var advice: String?
+}
+
+/// Has a vote and a log, and no database.
+@NodeLoop
+final class Witness: Served, NodePart {
+    let context: NodeContext
+    let intake: LogIntake
+
+    init(_ context: NodeContext, intake: LogIntake) {
+        self.context = context
+        self.intake = intake
+    }
+
+    func start() {}
+    func runPeriodicTasks() {}
+    func stop() {}
+    func committed(through lsn: LSN) {}
+    func noticed(_ notice: RaftNotice) {}
+
+    var appliedLSN: LSN { consensus.raft.committed }
+    var state: ServingState { .absent }
+    var lagSeconds: Double? { 0 }
+    var status: NodeStatus.Database {
+        .init(mode: "none", state: state.rawValue, endpoint: nil, gtid: nil, writable: false)
+    }
+    var health: Health { .ok }
+    var problem: MemberProblem? { nil }
+    var warnings: [String] { [] }
+    var orphans: OrphanExport? { nil }
+    var comparison: (any RowComparison)? { nil }
+
+    func fill(_ report: inout PeerReport) {}
+    func heard(_ report: PeerReport, fromLeader: Bool) {}
+    func openCopy(for id: String) -> CopyStream { .refused("\(identity.nodeID) has no database to copy") }
+    var tunnelTarget: TunnelTarget { .refused("\(identity.nodeID) has no database of its own") }
+    var writableAddress: BackendAddress? { nil }
+    var readableAddress: (address: BackendAddress, secondsBehind: Int)? { nil }
+}

@@ -1,0 +1,120 @@
+import API
+import ClusterCore
+import Foundation
+import Probes
+import ReplicatedLog
+
+/// Says of this node's database why it does not do its job, what the agent is doing about it, and what a person can do.
+extension ServedDatabase {
+    var state: ServingState { driver.state }
+    var lagSeconds: Double? { consensus.raft.committed <= appliedLSN ? 0 : driver.monitor?.channel?.lagSeconds }
+    var orphans: OrphanExport? { driver.orphans }
+    var comparison: (any RowComparison)? { verification }
+
+    var status: NodeStatus.Database {
+        .init(
+            mode: configuration.database.managed ? "managed" : "attached", state: state.rawValue,
+            endpoint: "\(configuration.database.host):\(configuration.database.port)",
+            gtid: driver.monitor?.observation?.position.description, writable: isPrimary)
+    }
+
+    var health: Health {
+        if let problem { return .failing(reason: problem.reason) }
+        return !isPrimary && consensus.raft.role == .leader ? .failing(reason: "being promoted") : .ok
+    }
+
+    var warnings: [String] {
+        var warnings = [guaranteeBroken, importing.warning].compactMap { $0 }
+        if let tables = driver.monitor?.foreignTables, !tables.isEmpty {
+            warnings.append(
+                "tables outside InnoDB are not held back until the quorum: "
+                    + tables.prefix(10).map(\.description).joined(separator: ", "))
+        }
+        return warnings
+    }
+
+    /// Backups hold such a lock for a moment.
+    private static let lockSecondsMax = 10
+
+    var problem: MemberProblem? {
+        if let requested = rebuild.requested, state != .rebuilding {
+            return rebuildable(requested.reason ?? "an administrator asked for a new copy of the database")
+        }
+        if context.isLeftBehind, state != .rebuilding {
+            return rebuildable("the log no longer reaches back to what this node has")
+        }
+        switch driver.role.state {
+        case .primary, .replica:
+            guard driver.stoppedAt == nil else {
+                return rebuildable("the database has stopped applying the log: \(driver.damage ?? "")")
+            }
+            guard let deviation = driver.deviation else {
+                if let seconds = driver.monitor?.lockedSeconds, seconds >= Self.lockSecondsMax {
+                    return MemberProblem(
+                        reason:
+                            "writes wait for a lock on the whole server, from FLUSH TABLES WITH READ LOCK or a backup",
+                        advice: "find that session by SHOW PROCESSLIST there, and KILL it")
+                }
+                guard driver.standsStill else { return nil }
+                return MemberProblem(
+                    reason: "the database has applied nothing for over a minute, although the log has more",
+                    action: "waiting for the transaction under way",
+                    advice:
+                        "look for a lock or a long statement by SHOW PROCESSLIST there; if nothing holds it up, run "
+                        + "`wolfscale rebuild \(identity.nodeID)`")
+            }
+            return context.pause.isOn
+                ? MemberProblem(
+                    reason: deviation, action: "waiting, because repairs are paused until \(context.pause.until)",
+                    advice: "run `wolfscale resume`")
+                : MemberProblem(reason: deviation, action: "putting it right")
+        case .rebuilding(let reason):
+            return MemberProblem(
+                reason: "the database is being replaced by a copy, because \(reason)",
+                action: rebuild.progress?.description)
+        case .down(let reason):
+            if driver.damage != nil { return rebuildable("the database does not start: \(reason)") }
+            return MemberProblem(
+                reason: "the database does not start: \(reason)", action: "starting it again every second",
+                advice: "see \(configuration.node.dataDirectory)/mariadbd.err")
+        case .restarting(let reason):
+            return MemberProblem(reason: "the database is being restarted: \(reason)", action: "stopping it in order")
+        case .fencing(let reason):
+            return MemberProblem(reason: "the database was killed: \(reason)", action: "starting it again")
+        case .diverged(let reason):
+            guard driver.hasExported else {
+                return MemberProblem(
+                    reason: "the database has diverged: \(reason)",
+                    action: "exporting the transactions that only it has")
+            }
+            let place = driver.orphans.map { "; they are saved in `\($0.directory)/orphans.sql`" } ?? ""
+            return rebuildable("the database has diverged: \(reason)\(place)")
+        case .needsProvision(let reason): return rebuildable(reason)
+        case .recovering:
+            if let deviation = driver.deviation { return MemberProblem(reason: deviation, action: "putting it right") }
+            guard driver.stoppedAt == nil else {
+                return rebuildable("the database has stopped applying the log: \(driver.damage ?? "")")
+            }
+            if let failure = driver.followFailure {
+                return MemberProblem(
+                    reason: "the database cannot follow the log: \(failure)", action: "trying again every second")
+            }
+            return MemberProblem(reason: "the database is being compared with the log")
+        case .starting:
+            return MemberProblem(
+                reason: "the database is starting; after a crash it first recovers its data, which can take long",
+                advice: "see \(configuration.node.dataDirectory)/mariadbd.err")
+        case .adopted, .promoting, .draining, .stopped:
+            return MemberProblem(reason: "the database is \(driver.role.state.name)")
+        }
+    }
+
+    private func rebuildable(_ reason: String) -> MemberProblem {
+        let command = "run `wolfscale rebuild \(identity.nodeID)`"
+        guard let obstacle = rebuild.obstacle else {
+            return MemberProblem(reason: reason, action: "replacing the database by a copy")
+        }
+        return MemberProblem(
+            reason: reason, action: "waiting to replace the database by a copy: \(obstacle)", advice: command)
+    }
+}

@@ -1,0 +1,213 @@
+import API
+import ClusterCore
+import Foundation
+import Logging
+import NIOCore
+import Probes
+import ReplicatedLog
+
+/// `wolfscale switchover` on a bridge: the writes move to another site. ``SiteMove`` decides whether, and how.
+extension ServedSite {
+    /// - Returns: nil when the leader has to be asked.
+    func moveSite(_ request: SwitchoverRequest) async throws(AdministrationError) -> SwitchoverResult? {
+        let leads = consensus.raft.role == .leader
+        if !leads, let leader = consensus.raft.leader, context.recentReport(of: leader) != nil { return nil }
+        let isForced = request.force == true
+        let target = try moveTarget(request.to, leads: leads, isForced: isForced)
+        let move = siteMove(to: target)
+        let decision = isForced ? move.forced : move.planned
+        switch decision {
+        case .refuse(let reason): throw .refused(reason: reason)
+        case .takeOver: return try takeOver(from: move.from, dryRun: request.dryRun == true)
+        case .drain, .abandon: break
+        }
+        let isAbandoned = decision == .abandon
+        if request.dryRun == true {
+            return SwitchoverResult(
+                leaderID: target.id, term: consensus.raft.term,
+                risk: isAbandoned
+                    ? "What was written last at the site of \(move.from) may not be in the log. It will be missing at the site of "
+                        + "\(target.id), and is exported when the old site comes back." : nil)
+        }
+        if !isAbandoned { await letCatchUp(target) }
+        return try await leadership.move(to: target.number, abandoning: isAbandoned)
+    }
+
+    private func moveTarget(_ id: String?, leads: Bool, isForced: Bool) throws(AdministrationError) -> Member {
+        let membership = consensus.raft.membership
+        let own = membership[identity.number]
+        guard let target = id.map({ membership[id: $0] }) ?? (leads ? context.otherSite : own) else {
+            throw id.map { .notFound(reason: "there is no member \($0)") } ?? .refused(reason: "there is no other site")
+        }
+        guard target.role.hasDatabase else { throw .refused(reason: "\(target.id) has no Galera cluster") }
+        let isOwn = target.number == identity.number
+        if leads, isOwn {
+            let other =
+                context.otherSite.map { ". To move to the other site, run `wolfscale switchover --to \($0.id)`" } ?? ""
+            throw .refused(reason: "\(target.id) leads already" + other)
+        }
+        if !leads, !isOwn, isForced {
+            throw .refused(
+                reason: "nobody leads, so \(target.id) must be told itself: run `wolfscale switchover --force` there")
+        }
+        return target
+    }
+
+    /// As this node sees it now.
+    private func siteMove(to target: Member) -> SiteMove {
+        if consensus.raft.role == .leader {
+            return SiteMove(
+                source: bridge.asSource, target: targetSite(target), from: identity.nodeID, to: target.id)
+        }
+        // Nobody who leads answers.
+        let from = context.leader ?? context.otherSite
+        let isOwn = target.number == identity.number
+        return SiteMove(
+            source: .silent, target: isOwn ? bridge.asTarget : targetSite(target),
+            from: from?.id ?? "the leader",
+            to: target.id)
+    }
+
+    /// Nobody can write until the other site has applied the rest, so there should be little of it.
+    private func letCatchUp(_ target: Member) async {
+        let deadline = ContinuousClock.now + .seconds(10)
+        while case .ready(let behind) = targetSite(target), behind > 200, ContinuousClock.now < deadline {
+            do { try await Task.sleep(for: .milliseconds(50)) } catch { return }
+        }
+    }
+
+    private func targetSite(_ member: Member) -> SiteMove.Target {
+        guard let report = context.recentReport(of: member.number) else { return .silent }
+        guard report.database == .replica else {
+            return .troubled(reason: report.site?.trouble ?? "it is \(report.database)")
+        }
+        let match = consensus.raft.progress(of: member.number)?.match ?? .zero
+        return .ready(behind: consensus.raft.last - min(match, report.applied))
+    }
+
+    /// Makes this node the cluster by itself: the other site is lost. What it confirmed and this log has not is lost with it, or will be
+    /// exported there as orphans. It is fenced by the later term when it comes back.
+    private func takeOver(from other: String, dryRun: Bool) throws(AdministrationError) -> SwitchoverResult {
+        let raft = consensus.raft
+        guard let own = raft.membership[identity.number], raft.divergedAt == nil else {
+            throw .refused(reason: "this node is not a member, or has diverged itself")
+        }
+        if dryRun {
+            let contact = context.otherSite.flatMap { context.lastHeard[$0.number] }.map {
+                Consensus.now.duration(since: $0)
+            }
+            let heard =
+                contact.map { "last heard of \(Int($0 / .seconds(1))) s ago" }
+                ?? "not heard of since this agent started"
+            return SwitchoverResult(
+                leaderID: identity.nodeID, term: raft.term.nextEra,
+                risk: "This makes the site of \(identity.nodeID) the primary without asking \(other), \(heard).\n"
+                    + "What that site wrote after LSN \(raft.committed) is not here: it will be missing, and is exported there as "
+                    + "orphans when it comes back. Writes that clients still make there now belong to it.")
+        }
+        let membership = raft.membership.takenOver(by: own)
+        context.record("switchover", "forced: this node alone is the cluster from now on, after LSN \(raft.last)")
+        logger.critical(
+            "this site takes the writes by force: what only the other one has is missing here until you bring it over",
+            metadata: ["last": "\(raft.last)", "committed": "\(raft.committed)"])
+        do {
+            let bytes = try Entry(membership: membership).body.readableBytes
+            consensus.handle(.forceMembership(membership, bytes: bytes))
+        } catch { throw .unavailable(reason: "\(error)", retryAfterSeconds: 1) }
+        return SwitchoverResult(leaderID: identity.nodeID, term: consensus.raft.term)
+    }
+
+    // MARK: Who votes
+
+    /// Whether a third party can say which site leads. Without one the primary's agent votes alone (docs/decisions/0012).
+    var hasWitness: Bool { consensus.raft.membership.voters.count > 2 || hasWitnessMember }
+
+    private var hasWitnessMember: Bool { consensus.raft.membership.members.contains { $0.role == .witness } }
+
+    /// Without a witness the other site's agent gets its vote at the last moment, so that its loss never stops the log.
+    func databaseHandsOver(to wanted: NodeNumber?) {
+        guard let target = wanted ?? context.otherSite?.number else {
+            bridge.handle(.handOverFailed(reason: "there is no other site"))
+            return leadership.transferEnded(.noCandidate)
+        }
+        switching = Task {
+            do {
+                let membership = consensus.raft.membership
+                if var member = membership[target], member.role == .learner {
+                    member.role = .voter
+                    member.promoteTo = nil
+                    member.voteIsLent = true
+                    try await context.administration.change(to: membership.setting(member))
+                }
+                consensus.handle(.transferLeadership(to: target))
+            } catch {
+                bridge.handle(.handOverFailed(reason: "the other site got no vote: \(error)"))
+                leadership.transferEnded(.noCandidate)
+            }
+        }
+    }
+
+    /// Takes the other site's vote away again after a switchover, or after one that failed. Called now and then by the leader.
+    func settleVotes() {
+        let raft = consensus.raft
+        guard !bridge.isHandingOver, !leadership.isSwitchingOver, raft.role == .leader, raft.noOpCommitted,
+            raft.transferTarget == nil,
+            var own = raft.membership[identity.number],
+            var other = raft.membership.voters.first(where: {
+                $0.number != identity.number && $0.role == .voter && ($0.voteIsLent == true || own.voteIsLent == true)
+            })
+        else { return }
+        own.voteIsLent = nil
+        other.role = .learner
+        other.promoteTo = nil
+        other.voteIsLent = nil
+        do {
+            _ = try consensus.propose(raft.membership.setting(other).setting(own))
+            logger.notice("this site now decides alone which site is the primary", metadata: ["id": "\(other.id)"])
+        } catch { logger.debug("the other site keeps its vote for now", metadata: ["reason": "\(error)"]) }
+    }
+}
+
+extension Membership {
+    /// `own` votes alone. With a witness, the others vote again once they have caught up.
+    func takenOver(by own: Member) -> Membership {
+        let hasWitness = members.contains { ($0.promoteTo ?? $0.role) == .witness }
+        return Membership(
+            members.map { member in
+                var member = member
+                let isOwn = member.number == own.number
+                let role = member.promoteTo ?? member.role
+                member.role = isOwn ? .voter : .learner
+                member.promoteTo = isOwn || !hasWitness ? nil : role.hasDatabase ? .voter : role
+                member.voteIsLent = nil
+                return member
+            })
+    }
+}
+
+extension BridgeDriver {
+    /// As the site that takes the writes.
+    fileprivate var asSource: SiteMove.Source {
+        switch bridge.state {
+        case .needsCopy: return .closed
+        case .sourcing(.running, _) where problem == nil:
+            let unreached = site.endpoints.first { !$0.isReachable && !site.isOutside($0) }
+            return unreached.map {
+                .troubled(reason: "\($0.name) is in the cluster and can't be asked, so its writes can't be stopped")
+            } ?? .running
+        case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged, .stopped:
+            return problem.map { .troubled(reason: $0.reason) } ?? .busy(state: bridge.state.name)
+        }
+    }
+
+    /// As the one that is to take them although nobody leads.
+    fileprivate var asTarget: SiteMove.Target {
+        switch bridge.state {
+        case .following(.faulted(_, let reason)), .diverged(let reason), .needsCopy(let reason):
+            .troubled(reason: named(reason))
+        case .stopped: .troubled(reason: "its agent is stopping")
+        case .waiting, .following, .promoting, .sourcing, .draining, .fenced:
+            site.choice.id == nil ? .troubled(reason: named(site.choice.reason)) : .ready(behind: 0)
+        }
+    }
+}

@@ -1,0 +1,295 @@
+import API
+import ClusterCore
+import Foundation
+import Keeper
+import Logging
+import MariaDBClient
+import NIOCore
+import NIOPosix
+import Probes
+import ReplicatedLog
+import WANLink
+
+/// Replaces the data of this site by the other site's, over the agents' link and by SQL alone.
+///
+/// A table in the cluster says that a copy is unfinished, so that no agent ever feeds half a copy. What the copy itself logs gets GTIDs
+/// of this cluster; they count as known, like accepted orphans.
+@NodeLoop
+final class SiteReload: NodePart {
+    let context: NodeContext
+    private unowned let bridge: BridgeDriver
+    private(set) var status = SiteReloadStatus()
+    private var work: Task<Void, Never>?
+    private var writer: SiteCopyWriter?
+    private var lookedAt = ContinuousClock.now - .seconds(60)
+
+    private static let attemptsMax = 10
+    private static let lookInterval = Duration.seconds(2)
+
+    init(_ context: NodeContext, _ bridge: BridgeDriver) {
+        self.context = context
+        self.bridge = bridge
+    }
+
+    /// For `wolfscale status`.
+    var warning: String? {
+        guard status.state == .running else { return nil }
+        return "loading the other site's data: \(status.description)"
+            + (status.failure.map { " (again: \($0))" } ?? "")
+    }
+
+    func stop() {
+        work?.cancel()
+        writer?.close()
+    }
+
+    // MARK: When
+
+    /// A site without tables has nothing to lose, and one that was half loaded goes on. Called now and then.
+    func runIfNeeded() {
+        if context.isLeftBehind, case .following = bridge.bridge.state {
+            bridge.handle(
+                .reload(
+                    reason:
+                        "the log no longer reaches back to what this site has. Run `wolfscale bridge reload` here"
+                ))
+        }
+        guard work == nil, status.state != .failed, case .needsCopy = bridge.bridge.state,
+            obstacle == nil,
+            let endpoint = bridge.site.chosen, ContinuousClock.now - lookedAt > Self.lookInterval
+        else { return }
+        lookedAt = .now
+        Task {
+            do {
+                let isUnfinished = try await ReloadMark.isUnfinished(at: endpoint)
+                let mayBegin = isUnfinished ? true : try await Self.isEmpty(endpoint)
+                guard mayBegin, work == nil else { return }
+                begin()
+            } catch {
+                logger.debug("cannot see whether this site is empty", metadata: ["error": "\(error)"])
+            }
+        }
+    }
+
+    /// Why this site cannot be loaded now; nil when it can.
+    var obstacle: String? {
+        guard consensus.raft.role != .leader else {
+            return "this site leads. Let the other one lead first: wolfscale switchover"
+        }
+        guard let other = context.otherSite else { return "there is no other site" }
+        guard let report = context.recentReport(of: other.number) else {
+            return "\(other.id) does not answer; see `wolfscale status` there"
+        }
+        // One that is being promoted may be waiting for binary logs that are gone: the copy helps it as well.
+        guard [.primary, .promoting].contains(report.database) else {
+            return "the site of \(other.id) is \(report.database). Only the primary site can be copied"
+        }
+        return nil
+    }
+
+    func begin() {
+        status = SiteReloadStatus()
+        status.state = .running
+        status.step = "beginning"
+        work = Task {
+            for attempt in 1...Self.attemptsMax {
+                do {
+                    try await load()
+                    status.state = .finished
+                    status.step = "this site follows the other one"
+                    status.failure = nil
+                    break
+                } catch {
+                    writer?.close()
+                    writer = nil
+                    if Task.isCancelled { return }
+                    status.failure = "\(error)"
+                    logger.error(
+                        "the other site's data could not be loaded: \(error)",
+                        metadata: ["attempt": "\(attempt)"])
+                    context.record("site.reload", "failed: \(error)")
+                    if attempt == Self.attemptsMax { status.state = .failed }
+                    do { try await Task.sleep(for: .seconds(min(30, 1 << attempt))) } catch { return }
+                }
+            }
+            work = nil
+        }
+    }
+
+    // MARK: How
+
+    private func load() async throws {
+        guard let other = context.otherSite, obstacle == nil else {
+            throw AgentError(obstacle ?? "there is no other site")
+        }
+        context.record("site.reload", "the data of \(other.id)'s site replaces this site's")
+        logger.notice("loading the other site's data", metadata: ["from": "\(other.id)"])
+        try await awaitExport()
+        status.step = "closing this site"
+        bridge.handle(.reload(reason: "the data of \(other.id)'s site is being loaded"))
+        let cluster = try await awaitCluster()
+        try await cluster.close()
+        try await keepOrphans()
+        try await awaitLeader()
+        if context.isLeftBehind || consensus.raft.divergedAt != nil { try await context.beginLogAnew() }
+        try await cluster.begin(above: lastOwnSequence(cluster))
+        try await setGalera(cluster.identity(accepting: nil))
+        let position = try await fetch(from: other, into: cluster)
+        status.step = "waiting for the log"
+        try await awaitLog(position)
+        status.step = "finishing"
+        // Before anything is fed: what the copy itself wrote is this cluster's own.
+        let last = try await cluster.lastWrite()
+        try await setGalera(cluster.identity(accepting: last))
+        try await cluster.finish(at: position, domains: bridge.domains, with: last)
+        bridge.retry()
+        logger.notice("the other site's data is loaded", metadata: ["position": "\(position)"])
+        context.record("site.reload", "finished, at \(position)")
+    }
+
+    /// A node that is restarted, or gets its state from another one, is waited for.
+    private func awaitCluster() async throws -> SiteCluster {
+        while true {
+            do { return try await SiteCluster.find(configuration, bridge) } catch let error as KeeperError {
+                status.step = "waiting: \(error)"
+                try await Task.sleep(for: .seconds(1))
+            }
+        }
+    }
+
+    /// What the log knows of this cluster's domain: new transactions must come after it.
+    private func lastOwnSequence(_ cluster: SiteCluster) async throws -> UInt64 {
+        try await bridge.position(through: consensus.raft.last)[cluster.domain]?.sequence ?? 0
+    }
+
+    /// A site that has diverged knows where its writes part from the log, and exports them by itself.
+    private func awaitExport() async throws {
+        let deadline = ContinuousClock.now + .seconds(60)
+        while case .diverged = bridge.bridge.state, bridge.orphans == nil,
+            ContinuousClock.now < deadline
+        {
+            status.step = "exporting the writes that only this site has"
+            try await Task.sleep(for: .milliseconds(100))
+        }
+    }
+
+    /// A node that has just started does not know it yet.
+    private func awaitLeader() async throws {
+        let deadline = ContinuousClock.now + .seconds(15)
+        while context.leader == nil, ContinuousClock.now < deadline {
+            try await Task.sleep(for: .milliseconds(100))
+        }
+    }
+
+    private func keepOrphans() async throws {
+        guard let endpoint = bridge.site.chosen, try await !ReloadMark.isUnfinished(at: endpoint) else {
+            return
+        }
+        status.step = "looking for writes that only this site has"
+        if let orphans = bridge.orphans {
+            status.orphans = orphans.directory
+        } else if try await wasSetBack(endpoint) {
+            status.orphans = try await bridge.exportOrphans(from: endpoint, wasSetBack: true).directory
+        } else if case .orphans = try await bridge.compare(endpoint, through: .zero) {
+            status.orphans = try await bridge.exportOrphans(from: endpoint).directory
+        }
+    }
+
+    /// Whether the cluster wrote under GTIDs that the log has already.
+    private func wasSetBack(_ endpoint: SiteEndpoint) async throws -> Bool {
+        guard let domain = bridge.identity?.domain else { return false }
+        let seen = try await bridge.observe(endpoint, inSync: true)
+        let logged = try await bridge.position(through: consensus.raft.committed)
+        guard let own = seen.binlogState.position[domain], let last = logged[domain] else {
+            return false
+        }
+        return own.sequence < last.sequence && !seen.slavePosition.covers(last)
+    }
+
+    /// The log must hold what the copy holds: a transaction that it lacks would look like one of this site alone.
+    private func awaitLog(_ position: GTIDPosition) async throws {
+        while true {
+            let logged = try await bridge.position(through: consensus.raft.committed)
+            if position.gtids.allSatisfy({ !bridge.domains.contains($0.domain) || logged.covers($0) }) {
+                return
+            }
+            try await Task.sleep(for: .milliseconds(100))
+        }
+    }
+
+    /// Has the membership say what this site's cluster is and holds. Returns when that is known here.
+    func setGalera(_ galera: GaleraIdentity) async throws {
+        let taken = consensus.raft.membership.members.first {
+            $0.number != identity.number && $0.galera?.stateID == galera.stateID
+        }
+        if let taken {
+            throw AgentError(
+                "\(taken.id) stands beside the same Galera cluster (\(galera.stateID)); correct [[galera.endpoint]]")
+        }
+        guard var own = consensus.raft.membership[identity.number] else { throw AgentError("this node is no member") }
+        own.galera = galera
+        let answer = try await context.askLeader(.readdress(own)).get()
+        guard case .done = answer else { throw AgentError("the leader answers \(answer)") }
+        let deadline = ContinuousClock.now + .seconds(30)
+        while consensus.raft.membership[identity.number]?.galera != galera {
+            guard ContinuousClock.now < deadline else { throw AgentError("the new membership has not arrived") }
+            try await Task.sleep(for: .milliseconds(20))
+        }
+        bridge.site.expected = galera
+    }
+
+    // MARK: The line
+
+    /// Reads the copy over as many connections as the line needs.
+    private func fetch(from other: Member, into cluster: SiteCluster) async throws -> GTIDPosition {
+        let writer = try await BlockingThread.run("site-copy") {
+            [login = cluster.login, nodes = cluster.nodes] in
+            try SiteCopyWriter(to: login, of: nodes)
+        }
+        self.writer = writer
+        defer { writer.close() }
+        let intake = SiteCopyIntake(writer)
+        let id = UUID().uuidString
+        status.step = "copying"
+        while !intake.isComplete {
+            try Task.checkCancellation()
+            let reader = CopyChannelReader()
+            do {
+                let channel = try await context.network.openTunnel(
+                    to: other.number, on: MultiThreadedEventLoopGroup.singleton.next(), for: .copy,
+                    initializer: { $0.pipeline.addHandler(reader) }, opened: { _, _ in }
+                ).get()
+                defer { channel.close(promise: nil) }
+                let request = try SiteCopyRequest(id: id, offset: intake.receivedBytes).message()
+                try await channel.writeAndFlush(ByteBuffer(bytes: request))
+                status.step = "copying"
+                let progress = Task { [weak self] in
+                    while !Task.isCancelled {
+                        self?.show(intake)
+                        do { try await Task.sleep(for: .milliseconds(300)) } catch { return }
+                    }
+                }
+                defer { progress.cancel() }
+                try await withTaskCancellationHandler {
+                    try await BlockingThread.run("site-copy") { try intake.take(from: reader) }
+                } onCancel: {
+                    channel.close(promise: nil)
+                }
+            } catch let error as PeerNetworkError {
+                status.step = "waiting for the line"
+                logger.debug("the copy waits for the line", metadata: ["error": "\(error)"])
+            }
+            show(intake)
+            if !intake.isComplete { try await Task.sleep(for: .milliseconds(300)) }
+        }
+        status.leftOut = writer.leftOut
+        guard let beginning = intake.beginning else { throw AgentError("the copy had no beginning") }
+        return beginning.position.position
+    }
+
+    private func show(_ intake: SiteCopyIntake) {
+        status.copiedBytes = intake.writtenBytes
+        status.receivedBytes = intake.receivedBytes
+        status.totalBytes = intake.beginning?.bytes ?? 0
+    }
+}

@@ -1,0 +1,66 @@
+#!/usr/bin/env python3
+"""Fails if folders of the module Agent use each other in a circle, or if a module imports one that it does not depend on.
+
+SwiftPM refuses circles between modules. Within one, a folder uses another if it names a type that is declared there.
+  scripts/structure.py [--show]    --show also prints the folders from the bottom up
+"""
+import collections
+import graphlib
+import json
+import pathlib
+import re
+import subprocess
+import sys
+
+ROOT = pathlib.Path(__file__).resolve().parent.parent
+AGENT = ROOT / "Sources/Agent"
+PROSE = re.compile(r'""".*?"""|"(?:\\.|[^"\\\n])*"|//[^\n]*', re.S)
+DECLARATION = r"(?:@\w+ )*(?:final |indirect )?(?:class|struct|enum|protocol|actor|typealias) (\w+)"
+
+
+def uses_between_folders():
+    """folder -> folder that it uses -> the places where it does."""
+    files = {path.relative_to(AGENT): PROSE.sub("", path.read_text()) for path in sorted(AGENT.rglob("*.swift"))}
+    homes = {name: str(path.parent) for path, code in files.items() for name in re.findall("(?m)^" + DECLARATION, code)}
+    uses = {str(path.parent): collections.defaultdict(list) for path in files}
+    for path, code in files.items():
+        names = set(re.findall(r"(?<![.\w])[A-Z]\w+", code)) - set(re.findall(DECLARATION, code))
+        for name in sorted(names & homes.keys()):
+            if homes[name] != str(path.parent):
+                uses[str(path.parent)][homes[name]].append(f"{path.name} names {name}")
+    return uses
+
+
+def circles():
+    uses = uses_between_folders()
+    try:
+        order = list(graphlib.TopologicalSorter(uses).static_order())
+    except graphlib.CycleError as error:
+        circle = error.args[1][::-1]
+        steps = [f"  {a} -> {b}: {', '.join(uses[a][b][:3])}" for a, b in zip(circle, circle[1:])]
+        return ["these folders of Sources/Agent use each other in a circle; move what they share downwards:", *steps]
+    if "--show" in sys.argv:
+        for folder in order:
+            print(f"{folder}: {' '.join(sorted(uses[folder]))}")
+    return []
+
+
+def stray_imports():
+    """They compile whenever the other module happens to be built first."""
+    package = json.loads(subprocess.check_output(["swift", "package", "--package-path", ROOT, "dump-package"]))
+    direct = {t["name"]: [d["byName"][0] for d in t["dependencies"] if "byName" in d] for t in package["targets"]}
+
+    def below(module):
+        return {name for other in direct[module] for name in below(other) | {other}}
+
+    return [
+        f"{path.relative_to(ROOT)} imports {name}, which is not below {module} in Package.swift"
+        for module in direct
+        for path in sorted((ROOT / "Sources" / module).rglob("*.swift"))
+        for name in re.findall(r"(?m)^import (\w+)", path.read_text())
+        if name in direct and name not in below(module)
+    ]
+
+
+if __name__ == "__main__":
+    sys.exit("\n".join(circles() + stray_imports()) or None)
