@@ -281,6 +281,33 @@ extension LabTests {
             chmod(folder + "/mariadbd", 0o755)
         }
 
+        /// It cannot cut a definition off its binary log, behind rows whose commit is not on disk yet.
+        @Test func aServerThatRefusesToStartExportsNoConfirmedWrites() throws {
+            let database = ["rebuild = \"ask\"", #"server_options = ["innodb_flush_log_at_timeout=2700"]"#]
+            try LabTests.withCluster("refusal", settings: Self.patient.merging(["database": database]) { $1 }) {
+                cluster in
+                let (leader, dead) = try (cluster.leader(), cluster.followers())
+                try leader.client().query("CREATE TABLE t (id INT PRIMARY KEY)")
+                try leader.client().query("INSERT INTO t VALUES (1)")
+                for node in dead { node.endAgent(SIGKILL) }
+                let write = WaitingWrite(leader, "CREATE PROCEDURE unconfirmed() SELECT 1")
+                try waitUntilWaiting(leader)
+                leader.endAgent(SIGKILL)
+                leader.signalDatabase(SIGKILL)
+                _ = try? write.result()
+                for node in dead { try node.start(.again) }
+                try cluster.waitUntilWritable(within: .seconds(240))
+                try leader.start(.again)
+                let export = try Lab.eventually("it is exported") {
+                    (try status(leader)["orphans"] as? [[String: Any]])?.first
+                }
+                print("the server refused to start: \(cluster.tail(leader, lines: .max).contains("refuses to start"))")
+                let text = try String(contentsOfFile: #require(export["sql_file"] as? String), encoding: .utf8)
+                #expect(text.contains("unconfirmed") && !text.contains("CREATE TABLE") && !text.contains("INSERT"))
+                #expect(export["transactions"] as? Int == 1)
+            }
+        }
+
         @Test func tablesOutsideInnoDBAreWarnedOf() throws {
             try LabTests.withCluster("engines", nodes: 1) { cluster in
                 let node = cluster.nodes[0]

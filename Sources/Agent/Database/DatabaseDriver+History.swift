@@ -53,6 +53,7 @@ extension DatabaseDriver {
 
     private func compareWithLog() async throws -> HistoryComparison {
         let seen = try await requireControl().observe()
+        comparedState = GTIDState(seen.binlogState.gtids + seen.slavePosition.gtids)
         let log = consensus.log
         let committed = consensus.raft.committed
         let proven = records.proven
@@ -97,7 +98,7 @@ extension DatabaseDriver {
 
     func exportOrphans() async throws {
         let log = consensus.log
-        let known = foundOrphans
+        var known = foundOrphans
         let stamp = ISO8601DateFormatter().string(from: Date()).replacingOccurrences(of: ":", with: "")
         let directory = settings.orphanDirectory + "/" + stamp
         if let found = consensus.raft.divergedAt {
@@ -107,17 +108,33 @@ extension DatabaseDriver {
             orphans = try await threads.runIfActive { try OrphanExport.write(log, from: diverged, to: directory) }
             return exported(to: directory)
         }
-        let common = try await threads.runIfActive { try Self.lastCommon(before: known, in: log) }
+        let common =
+            known.isEmpty
+            ? try await lastSurelyCommon()
+            : try await threads.runIfActive { [known, held = comparedState] in
+                try Self.lastCommon(before: known, held: held) { try log.locate($0) != nil }
+            }
         if control == nil {
             try await server.exportOrphans(after: common.description, to: directory)
         } else {
             try await readOrphans(after: common, to: directory)
         }
+        if known.isEmpty { known = try await threads.runIfActive { OrphanExport.lastGTIDs(in: directory) } }
         let count = Self.count(known, after: common)
         orphans = OrphanExport(
             directory: directory, gtids: known.map(\.description).joined(separator: ","), count: count,
             exportedAt: Date().formatted(.iso8601))
         exported(to: directory)
+    }
+
+    /// A server that refuses to start cannot say what it holds. But it has what it wrote itself, and what it was seen to have.
+    private func lastSurelyCommon() async throws -> GTIDPosition {
+        // The next leader may still commit some of it.
+        let deadline = ContinuousClock.now + .seconds(10)
+        while !consensus.raft.isSettled, .now < deadline { try await Task.sleep(for: .milliseconds(50)) }
+        let (log, committed) = (consensus.log, consensus.raft.committed)
+        let logged = try await threads.runIfActive { try log.state(through: committed) }
+        return GTIDPosition(records.proven.gtids + logged.gtids.filter { $0.server == settings.number.rawValue })
     }
 
     private func readOrphans(after common: GTIDPosition, to directory: String) async throws {
@@ -160,18 +177,21 @@ extension DatabaseDriver {
             metadata: ["path": "\(directory)"])
     }
 
-    /// Where the database's history and the log part, for each domain of the orphans: the last transaction before all of them that the
-    /// log has. Empty when none is found near them: then the whole binlog is exported.
-    private nonisolated static func lastCommon(before orphans: [GTID], in log: Log) throws(WALError) -> GTIDPosition {
+    /// Where the database's history and the log part, for each domain of the orphans: the last transaction before all of them that
+    /// both have. Empty when none is found near them: then the whole binlog is exported.
+    nonisolated static func lastCommon(before orphans: [GTID], held: GTIDState, isLogged: (GTID) throws -> Bool)
+        rethrows -> GTIDPosition
+    {
         var common = GTIDPosition()
-        let servers = Set(try log.state(through: log.last).gtids.map(\.server) + orphans.map(\.server))
+        let writers = held.gtids
         for orphan in orphans
         where !orphans.contains(where: { $0.domain == orphan.domain && $0.sequence < orphan.sequence }) {
             let lowest = orphan.sequence > 10_000 ? orphan.sequence - 10_000 : 1
             search: for sequence in stride(from: orphan.sequence - 1, through: lowest, by: -1) {
-                for server in servers {
-                    let candidate = GTID(domain: orphan.domain, server: server, sequence: sequence)
-                    if try log.locate(candidate) != nil {
+                // The next leader has given the numbers of the orphans to transactions of its own.
+                for last in writers where last.domain == orphan.domain && last.sequence >= sequence {
+                    let candidate = GTID(domain: orphan.domain, server: last.server, sequence: sequence)
+                    if try isLogged(candidate) {
                         common.advance(to: candidate)
                         break search
                     }

@@ -57,6 +57,8 @@ final class DatabaseDriver {
     /// Nil while the database does not follow, and where the agent cannot read the binary log.
     var channelMark: ChannelMark?
     var foundOrphans: [GTID] = []
+    /// What the server held when it was last compared with the log.
+    var comparedState = GTIDState()
     /// Whether what was found is exported.
     var hasExported = false
     /// Of the replica channel.
@@ -268,6 +270,7 @@ final class DatabaseDriver {
         do {
             started = try await server.start()
         } catch KeeperError.refusesReplicaRole(let reason) {
+            (foundOrphans, hasExported) = ([], false)
             return .refused(reason: reason)
         } catch KeeperError.damaged(let reason) {
             startFailure = reason

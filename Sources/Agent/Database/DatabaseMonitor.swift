@@ -64,6 +64,8 @@ final class DatabaseMonitor {
                 do {
                     try await self.look(atTables: round % 60 == 0, atLocks: round % 10 == 0)
                     answered = ContinuousClock.now
+                } catch  where Task.isCancelled {
+                    return
                 } catch let error where !Self.isSilence(error) {
                     answered = .now
                     let complaint = "cannot look at the database, which does answer: \(error)"

@@ -15,6 +15,16 @@ struct OrphanExport: Sendable, Codable {
 }
 
 extension OrphanExport {
+    /// The last transaction of an export, as `mariadb-binlog` has named it; empty if there is no text.
+    static func lastGTIDs(in directory: String) -> [GTID] {
+        guard
+            let text = try? Data(contentsOf: URL(fileURLWithPath: directory + "/orphans.sql"), options: .alwaysMapped),
+            let mark = text.range(of: Data("\tGTID ".utf8), options: .backwards)
+        else { return [] }
+        let name = text[mark.upperBound...].prefix { $0 > UInt8(ascii: " ") }
+        return GTID(String(decoding: name, as: UTF8.self)).map { [$0] } ?? []
+    }
+
     private static let fileBytesMax = 16 << 20
 
     /// Writes what this node's log holds from `first` on, as binary log files and as text.

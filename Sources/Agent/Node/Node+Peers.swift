@@ -30,7 +30,7 @@ extension Node: PeerNetworkDelegate {
 
     nonisolated func peerNetwork(_ network: PeerNetwork, disconnected peer: NodeNumber, reason: String) {
         NodeLoop.assumeIsolated {
-            logger.info("a peer's line is down", metadata: ["peer": "\(peer)", "reason": "\(reason)"])
+            logger.debug("a peer's line is down", metadata: ["peer": "\(peer)", "reason": "\(reason)"])
         }
     }
 

@@ -28,7 +28,9 @@ extension ServedDatabase {
         if let tables = driver.monitor?.foreignTables, !tables.isEmpty {
             warnings.append(
                 "tables outside InnoDB are not held back until the quorum: "
-                    + tables.prefix(10).map(\.description).joined(separator: ", "))
+                    + tables.prefix(10).map(\.description).joined(separator: ", ")
+                    + ". After a crash, their rows may differ between hosts. To change that: ALTER TABLE … ENGINE = InnoDB"
+            )
         }
         return warnings
     }

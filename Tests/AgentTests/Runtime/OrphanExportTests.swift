@@ -20,6 +20,16 @@ struct OrphanExportTests {
         #expect(try start("", held: "2-102-4") == "")
     }
 
+    @Test("Before the first of several orphans, whose numbers the next leader has used again")
+    func severalOrphans() throws {
+        let orphan = GTID(domain: 0, server: 2, sequence: 838)
+        let common = DatabaseDriver.lastCommon(before: [orphan], held: try #require(GTIDState("0-1-500,0-2-838"))) {
+            $0.server == ((501...835).contains($0.sequence) ? 2 : 1)
+        }
+        #expect(common.description == "0-2-835")
+        #expect(DatabaseDriver.count([orphan], after: common) == 3)
+    }
+
     @Test("The log may have gone on past an orphan")
     func count() throws {
         let common = try #require(GTIDPosition("0-3-104"))
