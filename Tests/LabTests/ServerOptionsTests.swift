@@ -78,11 +78,16 @@ extension LabTests {
                 let found = try String(contentsOfFile: taken, encoding: .utf8).split(separator: "\n")
                     .filter { $0.hasPrefix("server_options = ") }.map(String.init)
                 try adopted.writeConfiguration(LabCluster.patientElections.merging(["database": found]) { $0 + $1 })
+                adopted.programs = adopted.folder + "/programs"
                 try adopted.start(.again)
                 defer { adopted.endAgent(SIGKILL); adopted.signalDatabase(SIGKILL) }
                 try Lab.eventually("the adopted server takes writes") {
                     try adopted.client().query("INSERT INTO Orders (id) VALUES (0)").affectedRows == 1
                 }
+                let release = try NextRelease()
+                try release.install(on: adopted)
+                try cluster.command(adopted, ["upgrade", "next", "--yes"])
+                #expect(try release.runs(on: adopted))
                 #expect(try adopted.client().query("SELECT COUNT(*) FROM Orders").scalar == "11")
             }
         }

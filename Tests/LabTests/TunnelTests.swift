@@ -11,12 +11,15 @@ extension LabTests {
         func aFollowersClientReachesALeaderWhoseDatabaseListensOnLoopback() throws {
             let network = try LabNetwork(hosts: 3)
             defer { network.remove() }
+            let files = try TestCertificates()
+            defer { files.remove() }
+            let certificate = "server_options = [\"ssl_cert=\(files.certificate)\", \"ssl_key=\(files.key)\"]"
             let settings = LabCluster.patientProxied.merging(["proxy": ["tunnel = true"]]) { $0 + $1 }
             try LabTests.withCluster("tunnel", nodes: 0, settings: settings, tls: true) { cluster in
                 for host in 1...3 {
                     let node = try cluster.addNode(
                         host: network.address(host), prefix: network.prefix(host),
-                        more: ["database": ["host = \"127.0.0.1\""]])
+                        more: ["database": ["host = \"127.0.0.1\"", certificate]])
                     node.hidesDatabase = true
                 }
                 try cluster.start(3)
@@ -37,6 +40,7 @@ extension LabTests {
                 #expect(
                     try session.query("SELECT DISTINCT who FROM t FOR UPDATE").scalar == "\(LabNode.user)@127.0.0.1")
                 try anAccountOfOneHostIsUsedFromThere(network, leader, follower)
+                try anAccountThatNeedsTLSGetsItAllTheWay(network, leader, follower)
                 // Larger than every buffer on the way, both ways.
                 try session.query("INSERT INTO t VALUES (1000, '', REPEAT('y', 30000000))")
                 let big = [UInt8](repeating: 7, count: 20_000_000)
@@ -55,6 +59,23 @@ extension LabTests {
                 try leader.start(.again)
                 try cluster.waitUntilComplete()
                 try cluster.requireEqual()
+            }
+        }
+
+        private func anAccountThatNeedsTLSGetsItAllTheWay(_ network: LabNetwork, _ leader: LabNode, _ follower: LabNode)
+            throws
+        {
+            let host = network.address(254)
+            try leader.administrator().query("GRANT SELECT ON shop.* TO safe@'\(host)' IDENTIFIED BY 'a' REQUIRE SSL")
+            for node in [leader, follower] {
+                let login = [
+                    "--no-defaults", "-h", node.host, "-P", "\(node.proxyPort)", "-usafe", "-pa", "shop", "-Ne",
+                ]
+                let query = "SELECT COUNT(*) FROM t; SELECT REPEAT('x', 100000) FROM t FOR UPDATE"
+                let output = try Lab.run("mariadb", login + [query, "--ssl", "--skip-ssl-verify-server-cert"]).output
+                #expect(output.utf8.count > 5_000_000)
+                #expect(
+                    try Lab.run("mariadb", login + [query, "--skip-ssl"], expecting: 1).output.contains("REQUIRE SSL"))
             }
         }
 

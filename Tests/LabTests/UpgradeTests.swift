@@ -163,7 +163,7 @@ extension LabTests {
 }
 
 /// The release after the machine's own: the programs in the folder `WOLFSCALE_LAB_NEXT`, or the same ones under the next number.
-private struct NextRelease {
+struct NextRelease {
     let version: String
     /// Name → text of a script that runs it.
     private let programs: [String: String]

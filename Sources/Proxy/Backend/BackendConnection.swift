@@ -64,7 +64,7 @@ final class BackendConnection: ChannelInboundHandler, @unchecked Sendable {  // 
     /// Said before all else, so that the database takes the connection for the client's; nil for nothing.
     private var header: ProxyHeader?
     /// nil: without.
-    private let tls: DatabaseTLS?
+    let tls: DatabaseTLS?
     private var isNegotiatingTLS = false
     private var isBegun = false
     /// Where it is not the connection's own.

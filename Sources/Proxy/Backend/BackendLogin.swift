@@ -68,7 +68,9 @@ struct BackendLogin {
         response.authentication = secret.nativeReply(salt: greeting.salt)
         state = .result
         guard isEncrypted else { return .send(answer(), sequence: packet.sequence &+ 1) }
-        guard greeting.capabilities.contains(.tls) else { return .refused(.withoutTLS("it offers none (ssl_cert)")) }
+        guard greeting.capabilities.contains(.tls) else {
+            return .refused(.withoutTLS("it offers none; give it the options ssl_cert and ssl_key"))
+        }
         var request = ByteBuffer()
         response.writeTLSRequest(to: &request)
         return .encrypt(request, sequence: packet.sequence &+ 1)

@@ -16,6 +16,9 @@ public struct DatabaseTLS: Sendable {
 
     private let context: NIOSSLContext
 
+    /// For accounts with `REQUIRE SSL`, on connections that would otherwise have no TLS of their own.
+    static let forAccounts = try? DatabaseTLS(.anybody)
+
     /// TLS 1.2 and later.
     public init(_ trust: Trust) throws(ProxyError) {
         var configuration = TLSConfiguration.makeClientConfiguration()
@@ -39,7 +42,10 @@ public struct DatabaseTLS: Sendable {
         var name: String?
         switch address {
         case .tcp(let host, _), .local(_, let host, _): if IPAddress(host) == nil { name = host }
-        case .member: break
+        case .member:
+            // Inside the tunnel, which has the members' TLS around it.
+            let handler = try NIOSSLClientHandler(context: self.context, serverHostname: nil)
+            return try context.pipeline.syncOperations.addHandler(handler, position: .before(context.handler))
         }
         // An address is compared with that of the connection.
         let handler = try NIOSSLClientHandler(context: self.context, serverHostname: name)
@@ -50,7 +56,9 @@ public struct DatabaseTLS: Sendable {
 extension ServerError {
     /// Not with the number that clients have for it: they take none from 2000 on from a server.
     static func withoutTLS(_ reason: String) -> ServerError {
-        ServerError(code: 1105, sqlState: "HY000", message: "\(tlsFailure), as proxy.database_tls demands: \(reason)")
+        ServerError(
+            code: 1105, sqlState: "HY000",
+            message: "\(tlsFailure), as proxy.database_tls or the account's REQUIRE SSL demands: \(reason)")
     }
 
     private static let tlsFailure = "The proxy can't reach the database by TLS"

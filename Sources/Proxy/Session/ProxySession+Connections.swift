@@ -42,7 +42,7 @@ extension ProxySession {
 
     func open(_ address: BackendAddress, isReplica: Bool, epoch: UInt64) -> BackendConnection? {
         guard let hello else { return nil }
-        let tls = worker.configuration.tls(to: address)
+        let tls = worker.configuration.tls(to: address) ?? (accountNeedsTLS ? .forAccounts : nil)
         let way = way(to: address, isEncrypted: tls != nil)
         if let backend = reuse(address, way, isReplica: isReplica, epoch: epoch, hello) { return backend }
         let login = BackendLogin(hello, schema: machine.settings.schema, secret: secret, isEncrypted: tls != nil)
@@ -86,8 +86,10 @@ extension ProxySession {
         _ address: BackendAddress, _ way: BackendAddress, isReplica: Bool, epoch: UInt64, _ hello: HandshakeResponse
     ) -> BackendConnection? {
         let login = BackendLogin(hello, schema: machine.settings.schema, secret: secret)
+        let needsTLS = accountNeedsTLS
         let found = worker.pool.take {
             $0.address == address && $0.isReplica == isReplica && $0.epoch == epoch && $0.fits(login)
+                && (!needsTLS || $0.tls != nil)
                 && $0.visibleAddress.map { isReached(by: way, seenAs: $0) && mayLogIn(from: $0) } == true
         }
         guard let found else { return nil }

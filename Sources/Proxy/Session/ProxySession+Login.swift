@@ -158,6 +158,9 @@ extension ProxySession {
     /// that are meant for another host.
     func mayLogIn(from address: String) -> Bool { account(from: address)?.host == accountHost }
 
+    /// Databases let such an account in by TLS only, however safe the way to them is.
+    var accountNeedsTLS: Bool { account(from: clientAddress)?.transport == .encrypted }
+
     func header(for address: BackendAddress) -> ProxyHeader? {
         switch address {
         case .local, .member: worker.configuration.databasesTakeHeaders ? ends.map { ProxyHeader(ends: $0) } : nil
