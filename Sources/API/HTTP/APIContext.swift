@@ -31,7 +31,12 @@ struct APIContext: RequestContext {
             if localUser?.ownsAgent == true { peer = .owner }
         } else if request.headers[.authorization] == nil, localUser?.number != 0 {
             let closes = request.headers[.connection]?.lowercased() == "close"
-            if WebServers.now(knowing: localUser).passOn(as: localUser, closes: closes) { peer = .webServer }
+            do {
+                if try WebServers.now(knowing: localUser).passOn(as: localUser, closes: closes) { peer = .webServer }
+            } catch {
+                // It may be a web server, so it needs a token.
+                peer = .elsewhere
+            }
         }
     }
 }

@@ -33,11 +33,11 @@ struct LeaderForwarder: Sendable {
             switch error {
             case .unreachable, .untrusted:
                 throw .unavailable(
-                    "The leader at \(target.baseURL) cannot be reached (\(error)). Nothing was executed.",
+                    "The leader \(way(to: target)) cannot be reached (\(error)). Nothing was executed. Try again; if it stays, see `wolfscale members`.",
                     retryAfterSeconds: 1)
             case .timedOut, .lost:
                 throw .unknownOutcome(
-                    "the connection to the leader at \(target.baseURL) failed (\(error))",
+                    "the connection to the leader \(way(to: target)) failed (\(error))",
                     isKeyed: request.headers[.idempotencyKey] != nil)
             }
         }
@@ -54,7 +54,7 @@ struct LeaderForwarder: Sendable {
             return Self.response(answer.head, ResponseBody(asyncSequence: answer.body))
         } catch {
             throw .unavailable(
-                "The leader at \(target.baseURL) does not answer (\(error)). Nothing was read.", retryAfterSeconds: 1)
+                "The leader \(way(to: target)) does not answer (\(error)). Nothing was read.", retryAfterSeconds: 1)
         }
     }
 
@@ -62,6 +62,10 @@ struct LeaderForwarder: Sendable {
     private func place(of target: ForwardTarget) -> APICaller.Place {
         guard let member = target.member, passes?.isLinked(member) == true else { return .url(target.baseURL) }
         return .member(member)
+    }
+
+    private func way(to target: ForwardTarget) -> String {
+        place(of: target) == .url(target.baseURL) ? "at \(target.baseURL)" : "on its port for members"
     }
 
     private func outgoing(

@@ -25,22 +25,24 @@ struct WebServers: Sendable {
     private static let last = Mutex<(seen: WebServers, at: ContinuousClock.Instant)?>(nil)
 
     /// At most a second old, and with the programs of `user`, if they can be seen.
-    static func now(knowing user: LocalUser?) -> WebServers {
-        last.withLock { last in
+    static func now(knowing user: LocalUser?) throws -> WebServers {
+        try last.withLock { last in
             if let last, .now - last.at < .seconds(1), user.map({ last.seen.programs[$0.number] != nil }) ?? true {
                 return last.seen
             }
-            var seen = look()
+            var seen = try look()
             if let user { seen.programs[user.number, default: []].formUnion([]) }
             last = (seen, .now)
             return seen
         }
     }
 
-    private static func look() -> WebServers {
+    private static func look() throws -> WebServers {
         var programs: [uid_t: Set<String>] = [:]
-        for process in (try? FileManager.default.contentsOfDirectory(atPath: "/proc")) ?? [] where Int(process) != nil {
+        for process in try FileManager.default.contentsOfDirectory(atPath: "/proc") where Int(process) != nil {
             let file = open("/proc/\(process)/status", O_RDONLY | O_CLOEXEC)
+            if file < 0, errno == EMFILE || errno == ENFILE { throw POSIXError(.EMFILE) }
+            // It has ended, or is hidden.
             guard file >= 0 else { continue }
             defer { close(file) }
             var bytes = [UInt8](repeating: 0, count: 512)
