@@ -46,11 +46,9 @@ extension LabTests {
 
                 try cluster.switchOver(to: followers[1])
                 wait(for: all, until: "ready for kill")
-                followers[1].endAgent(SIGKILL)
-                // The proxy can still ask this database what it has not told of its sessions. If both die at once, some sessions of Java
-                // programs end.
-                _ = try cluster.leader()
+                followers[1].signalAgent(SIGSTOP)
                 followers[1].signalDatabase(SIGKILL)
+                followers[1].endAgent(SIGKILL)
                 wait(for: all)
                 let expected =
                     ["with TLS: yes"]

@@ -21,7 +21,8 @@ struct UntoldChanges: Equatable {
     /// Others may have changed, too. The server tells them with the next change.
     var mayHaveMore = false
     var mayHaveTables = false
-    /// Drivers change the tracking when they connect. Unless the proxy asks soon, none of their sessions outlives a leader's host.
+    /// Drivers change the tracking when they connect, and Java's sends `SET @@sql_select_limit`. Unless the proxy asks soon, their
+    /// sessions end with a leader's host.
     var isDue = false
 
     var hasVariables: Bool { mayHaveMore || !variables.isEmpty }
@@ -53,7 +54,8 @@ extension SessionMachine {
         guard !failed, !effects.isDisjoint(with: [.tracking, .unreported]) else { return }
         if let names = assignedVariables(request) {
             leader?.untold.variables.formUnion(names.subtracting(SessionSettings.ignored))
-            if effects.contains(.tracking), leader?.untold.variables.isEmpty == false { leader?.untold.isDue = true }
+            let isDrivers = effects.contains(.tracking) || names == ["sql_select_limit"]
+            if isDrivers, leader?.untold.variables.isEmpty == false { leader?.untold.isDue = true }
         } else {
             leader?.holds.formUnion([.leaderOnly, .untold])
         }
