@@ -78,7 +78,7 @@ let package = Package(
         .target(
             name: "MariaDBWire",
             dependencies: [
-                "Channels", "ClusterCore", "CZlib", nioCore, nioPosix, logging,
+                "Channels", "ClusterCore", "CZlib", "Statements", nioCore, nioPosix, logging,
                 "Cryptography",
             ],
             swiftSettings: strict),
@@ -96,7 +96,8 @@ let package = Package(
         .target(
             name: "Keeper",
             dependencies: [
-                "CCurl", "CLinux", "CZstd", "ClusterCore", "MariaDBClient", "Probes", nioCore, "Cryptography",
+                "CCurl", "CLinux", "CZstd", "ClusterCore", "MariaDBClient", "Probes", "Statements", nioCore,
+                "Cryptography",
             ],
             swiftSettings: strict),
 

@@ -4,7 +4,8 @@
 struct SQLLexer {
     private let bytes: UnsafeRawBufferPointer
     private let dialect: SQLDialect
-    private(set) var position = 0
+    fileprivate(set) var position = 0
+    fileprivate var executableDepth = 0
 
     init(_ bytes: UnsafeRawBufferPointer, dialect: SQLDialect) {
         self.bytes = bytes
@@ -55,8 +56,6 @@ struct SQLLexer {
         }
         return nil
     }
-
-    private var executableDepth = 0
 
     private mutating func skipLine() {
         while let byte = peek(), byte != 0x0A { _ = byte; position += 1 }
@@ -162,5 +161,43 @@ struct SQLLexer {
             true
         default: false
         }
+    }
+}
+
+/// The lexer for those who may copy the statement: it can be kept, and copied to look ahead.
+public struct SQLScanner {
+    private let bytes: [UInt8]
+    private let dialect: SQLDialect
+    /// Behind the last token.
+    public private(set) var position = 0
+    private var executableDepth = 0
+
+    public init(_ bytes: [UInt8], dialect: SQLDialect) {
+        self.bytes = bytes
+        self.dialect = dialect
+    }
+
+    public mutating func next() -> SQLToken? {
+        bytes.withUnsafeBytes { bytes in
+            var lexer = SQLLexer(bytes, dialect: dialect)
+            (lexer.position, lexer.executableDepth) = (position, executableDepth)
+            defer { (position, executableDepth) = (lexer.position, lexer.executableDepth) }
+            return lexer.next()
+        }
+    }
+
+    /// Without its quotes, and without the `@` of a variable or a host. Backslashes stay.
+    public func text(of token: SQLToken) -> String {
+        let whole = bytes[token.range].dropFirst(token.kind == .userVariable ? 1 : 0)
+        guard let quote = whole.first, "'\"`".utf8.contains(quote) else {
+            return String(decoding: whole, as: UTF8.self)
+        }
+        var rest = whole.dropFirst().dropLast()
+        var text: [UInt8] = []
+        while let byte = rest.popFirst() {
+            text.append(byte)
+            if byte == quote, rest.first == quote { rest.removeFirst() }
+        }
+        return String(decoding: text, as: UTF8.self)
     }
 }

@@ -1,6 +1,6 @@
 /// A piece of a statement, as ranges of its bytes; comments and space are never tokens.
-struct SQLToken {
-    enum Kind: Equatable {
+public struct SQLToken {
+    public enum Kind: Equatable {
         /// An unquoted word: a keyword or a name.
         case word
         /// A name in backticks, or in double quotes under ANSI_QUOTES.
@@ -18,8 +18,8 @@ struct SQLToken {
         case broken
     }
 
-    var kind: Kind
-    var range: Range<Int>
+    public var kind: Kind
+    public var range: Range<Int>
 }
 
 /// What the meaning of quotes and backslashes depends on; the server tells it with every answer.

@@ -24,7 +24,7 @@ package struct ImportScope: Codable, Sendable, Equatable {
     ///
     /// - Parameter database: The default one, as the log has it.
     package func judge(_ statement: [UInt8], in database: String) -> Verdict {
-        let head = StatementHead(String(decoding: statement.prefix(4_096), as: UTF8.self))
+        let head = StatementHead(statement)
         var schema: String?
         switch head.keyword(at: 0) {
         case nil: return .skip

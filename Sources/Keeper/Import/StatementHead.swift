@@ -1,4 +1,4 @@
-import Foundation
+import Statements
 
 /// The words, names and signs at the beginning of a statement.
 struct StatementHead {
@@ -19,47 +19,17 @@ struct StatementHead {
     private static let partsMax = 100
     private var parts: [Part] = []
 
-    init(_ text: String) {
-        var rest = text[...]
-        while let first = rest.first, parts.count < Self.partsMax {
-            if first.isWhitespace {
-                rest.removeFirst()
-            } else if rest.hasPrefix("/*!") || rest.hasPrefix("/*M!") {
-                // A conditional comment is part of the statement.
-                rest = rest.drop { $0 != "!" }.dropFirst().drop { $0.isNumber }
-            } else if rest.hasPrefix("*/") {
-                rest = rest.dropFirst(2)
-            } else if rest.hasPrefix("/*") {
-                rest = rest.range(of: "*/").map { rest[$0.upperBound...] } ?? ""
-            } else if rest.hasPrefix("-- ") || first == "#" {
-                rest = rest.drop { !$0.isNewline }
-            } else if "`'\"".contains(first) {
-                parts.append(.name(Self.quoted(&rest, by: first)))
-            } else if Self.isInWord(first) {
-                let word = rest.prefix(while: Self.isInWord)
-                parts.append(.word(String(word)))
-                rest = rest.dropFirst(word.count)
-            } else {
-                parts.append(.sign(first))
-                rest.removeFirst()
+    init(_ statement: [UInt8]) {
+        var scanner = SQLScanner(statement, dialect: [])
+        while parts.count < Self.partsMax, let token = scanner.next() {
+            switch token.kind {
+            case .word, .number, .systemVariable: parts.append(.word(scanner.text(of: token)))
+            case .quotedName, .string: parts.append(.name(scanner.text(of: token)))
+            case .userVariable: parts += [.sign("@"), .name(scanner.text(of: token))]
+            case .symbol(let byte): parts.append(.sign(Character(Unicode.Scalar(byte))))
+            case .executableComment, .broken: break
             }
         }
-    }
-
-    private static func isInWord(_ character: Character) -> Bool {
-        character.isLetter || character.isNumber || character == "_" || character == "$"
-    }
-
-    /// Doubled quotes are part of the text.
-    private static func quoted(_ rest: inout Substring, by quote: Character) -> String {
-        var text = ""
-        repeat {
-            if !text.isEmpty { text.append(quote) }
-            rest = rest.dropFirst()
-            text += rest.prefix { $0 != quote }
-            rest = rest.drop { $0 != quote }.dropFirst()
-        } while rest.first == quote
-        return text
     }
 
     func keyword(at index: Int) -> String? {

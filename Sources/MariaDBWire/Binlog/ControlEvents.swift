@@ -62,7 +62,6 @@ struct QueryEvent {
     var error: UInt16
     /// As the server counts it: a bit for each mode.
     var sqlMode: UInt64
-    static let noBackslashEscapes: UInt64 = 1 << 20
     var text: String
     /// Where the text begins in the event.
     var textIndex: Int

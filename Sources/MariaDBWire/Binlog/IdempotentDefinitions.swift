@@ -34,17 +34,16 @@ public enum IdempotentDefinitions {
         let logged = event.readableBytesView[query.textIndex...].dropLast(BinlogEventHeader.checksumBytes)
         let text = withoutHalfName(logged)
         let isCut = text.count < logged.count
-        let escapes = query.sqlMode & QueryEvent.noBackslashEscapes == 0
         var output = ByteBuffer()
         var header = header
         header.length -= UInt32(logged.count - text.count)
-        if let (addition, place) = addition(to: text, escapes) {
+        if let (addition, place) = addition(to: text, query.sqlMode) {
             header.length += UInt32(addition.utf8.count)
             header.write(to: &output)
             output.writeBytes(event.readableBytesView[(event.readerIndex + BinlogEventHeader.bytes)..<place])
             output.writeString(addition)
             output.writeBytes(text[place...])
-        } else if let changed = AccountStatement.quoted(text) ?? TableStatement.adapted(text, escapes)
+        } else if let changed = AccountStatement.quoted(text) ?? TableStatement.adapted(text, query.sqlMode)
             ?? (isCut ? Array(text) : nil)
         {
             header.length = UInt32(Int(header.length) + changed.count - text.count)
@@ -74,8 +73,8 @@ public enum IdempotentDefinitions {
     private static let attributes: Set<String> = ["aggregate", "algorithm", "definer", "sql"]
 
     /// What the statement lacks, and where that belongs.
-    private static func addition(to text: ByteBufferView, _ escapes: Bool) -> (String, ByteBufferView.Index)? {
-        var words = SQLWords(text, escapes: escapes)
+    private static func addition(to text: ByteBufferView, _ sqlMode: UInt64) -> (String, ByteBufferView.Index)? {
+        var words = SQLWords(text, sqlMode: sqlMode)
         let verb = words.next()
         let behindVerb = words.index
         switch verb {
@@ -145,21 +144,21 @@ private enum TableStatement {
 
     /// - Returns: the statement without `DATA DIRECTORY = '…'` and `INDEX DIRECTORY = '…'`, and with DEFAULT for each condition; nil when it
     ///   has neither.
-    static func adapted(_ text: ByteBufferView, _ escapes: Bool) -> [UInt8]? {
-        var words = SQLWords(text, escapes: escapes)
+    static func adapted(_ text: ByteBufferView, _ sqlMode: UInt64) -> [UInt8]? {
+        var words = SQLWords(text, sqlMode: sqlMode)
         guard let verb = words.next(), verb == "create" || verb == "alter" else { return nil }
         var object = words.next()
         while let word = object, attributes.contains(word) { object = words.next() }
         guard object == "table" || object == "index" else { return nil }
         var output: [UInt8] = []
         var copied = text.startIndex
-        var before: (word: String, start: Int) = (verb, text.startIndex)
+        var before: (word: String, start: Int, end: Int) = (verb, text.startIndex, words.index)
         // The options of a partition have no commas, and are fewer.
         var isInPartition = false
         while let word = words.next(passing: true) {
-            let start = words.index - word.utf8.count
-            // Not in a name like `data_directory`, nor in a list of columns.
-            let between = text[(before.start + before.word.utf8.count)..<start]
+            let start = words.wordStart
+            // Not in a list of columns.
+            let between = text[before.end..<start]
             let isNext = between.allSatisfy { $0 == 0x20 || 0x09...0x0D ~= $0 || $0 == UInt8(ascii: "=") }
             if word == "partition" { isInPartition = true }
             if isNext, word == "directory", before.word == "data" || before.word == "index", words.passString() {
@@ -170,7 +169,7 @@ private enum TableStatement {
                 output += text[copied..<start] + Array("DEFAULT".utf8)
                 copied = words.index
             }
-            before = (word, start)
+            before = (word, start, words.index)
         }
         return copied == text.startIndex ? nil : output + text[copied...]
     }

@@ -22,8 +22,8 @@ extension LoggedChange {
                 return nil
             }
             let text = event.readableBytesView[query.textIndex...].dropLast(BinlogEventHeader.checksumBytes)
-            let escapes = query.sqlMode & QueryEvent.noBackslashEscapes == 0
-            self.init(text, schema: query.schema, SQLWords(text, escapes: escapes), fills: !flags.contains(.standalone))
+            self.init(
+                text, schema: query.schema, SQLWords(text, sqlMode: query.sqlMode), fills: !flags.contains(.standalone))
         } else if Self.concernsAccounts(rest) {
             self = .account
         } else {
