@@ -23,11 +23,19 @@ enum DirtyPages {
         }
     }
 
+    /// Under load, there are always new ones. The server writes the oldest first, so it is enough that it writes as many as there were.
     private static func wait(_ session: SQLSession, until end: ContinuousClock.Instant) throws(SQLError) {
-        while ContinuousClock.now < end {
-            let left = try DatabaseProbe.status(session, like: "Innodb_buffer_pool_pages_dirty").values.first
-            if left.flatMap({ Int($0) }) ?? 0 < fewEnough { return }
+        var pages = try count(session)
+        let goal = pages.written + pages.dirty
+        while pages.dirty >= fewEnough, pages.written < goal, ContinuousClock.now < end {
             usleep(50_000)
+            pages = try count(session)
         }
+    }
+
+    private static func count(_ session: SQLSession) throws(SQLError) -> (dirty: Int, written: Int) {
+        let prefix = "Innodb_buffer_pool_pages_"
+        let pages = try DatabaseProbe.status(session, like: prefix + "%").compactMapValues { Int($0) }
+        return (pages[prefix + "dirty"] ?? 0, pages[prefix + "flushed"] ?? 0)
     }
 }
