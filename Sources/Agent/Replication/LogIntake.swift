@@ -199,16 +199,16 @@ extension Entry {
 
 /// The LSNs of the last transactions of this primary, by GTID; bounded.
 struct RecentTransactions {
-    private var lsns: [GTID: LSN] = [:]
-    private var order: Deque<GTID> = []
+    private var transactions: Deque<(gtid: GTID, lsn: LSN)> = []
     private let countMax = 16_384
 
     mutating func insert(_ gtid: GTID, at lsn: LSN) {
-        if lsns.updateValue(lsn, forKey: gtid) == nil { order.append(gtid) }
-        if order.count > countMax { lsns[order.removeFirst()] = nil }
+        if transactions.count == countMax { transactions.removeFirst() }
+        transactions.append((gtid, lsn))
     }
 
-    func lsn(of gtid: GTID) -> LSN? { lsns[gtid] }
+    /// Whoever asks has written it just now, so the search is short.
+    func lsn(of gtid: GTID) -> LSN? { transactions.last { $0.gtid == gtid }?.lsn }
 }
 
 /// The server id with which an agent reads a binary log.
