@@ -14,6 +14,7 @@ const charts = [
     // Below a second, it only shows when the agents last spoke to each other.
     title: 'Lag', key: 'lag_s', text: duration, scaleMin: 1,
     now: rates => Math.max(0, ...Object.values(rates.lag_s)),
+    isUnknown: cluster => cluster.members.some(member => member.state === 'offline' && member.role !== 'witness'),
   },
   {
     title: 'Replication traffic', key: 'bytes_per_s', text: byteRate,
@@ -27,17 +28,17 @@ export function addPoint(points, point) {
 }
 
 // In a bridge, commits wait for nobody.
-export function showCharts(place, points, {rates, status}) {
+export function showCharts(place, points, {rates, status, cluster}) {
   const shown = charts.filter(chart => !status.bridge || chart.key !== 'commit_ms');
   show(place, element('h2', {}, 'The last hour'),
-    element('div', {class: 'charts'}, shown.map(chart => figure(chart, points, rates))));
+    element('div', {class: 'charts'}, shown.map(chart => figure(chart, points, rates, cluster))));
 }
 
-function figure({title, key, text, now, scaleMin = 0}, points, rates) {
+function figure({title, key, text, now, isUnknown, scaleMin = 0}, points, rates, cluster) {
   const present = now(rates);
   const start = startOf(points);
   const highest = Math.max(0, ...points.map(point => point[key] ?? 0));
-  const shown = present == null ? '–' : text(present);
+  const shown = isUnknown?.(cluster) ? 'unknown' : present == null ? '–' : text(present);
   return element('figure', {},
     element('figcaption', {}, title, element('strong', {}, shown)),
     element('svg', {

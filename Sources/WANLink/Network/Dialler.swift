@@ -109,7 +109,9 @@ final class Dialler: PeerConnectionOwner {
 
     private func failed(_ reason: String) {
         lastFailure = reason
-        if lastWord.isNews(reason, now: .now()) { logger.warning("no \(purpose) line to member \(peer): \(reason)") }
+        if lastWord.isNews(reason, now: .now()) {
+            logger.log(level: purpose == .control ? .warning : .debug, "no \(purpose) line to \(address): \(reason)")
+        }
         wait()
     }
 
@@ -135,7 +137,7 @@ final class Dialler: PeerConnectionOwner {
         state = .up(connection)
         lastFailure = nil
         lastWord = RepeatedMessageFilter()
-        logger.info("\(purpose) line to member \(peer) at \(connection.remoteAddress) is up")
+        logger.debug("\(purpose) line to member \(peer) at \(connection.remoteAddress) is up")
         owner?.diallerUp(self)
     }
 
@@ -154,7 +156,7 @@ final class Dialler: PeerConnectionOwner {
         guard let establishedAt = connection.establishedAt else { return failed(reason) }
         backoff.wasUp(for: .now() - establishedAt)
         lastFailure = reason
-        logger.warning("\(purpose) line to member \(peer) at \(connection.remoteAddress) is down: \(reason)")
+        logger.debug("\(purpose) line to member \(peer) at \(connection.remoteAddress) is down: \(reason)")
         wait()
         owner?.diallerDown(self, reason: "\(purpose) line: \(reason)")
     }

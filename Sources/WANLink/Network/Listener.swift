@@ -173,6 +173,6 @@ final class Listener: PeerConnectionOwner {
         guard hello.purpose != .request, !hello.purpose.isTunnel, connection.establishedAt != nil,
             let peer = hello.number
         else { return }
-        logger.info("\(hello.purpose) line from member \(peer) at \(connection.remoteAddress) is down: \(reason)")
+        logger.debug("\(hello.purpose) line from member \(peer) at \(connection.remoteAddress) is down: \(reason)")
     }
 }
