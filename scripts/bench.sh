@@ -9,13 +9,14 @@
 #   scripts/bench.sh copy     [--json] [--gigabytes N] [--clients N]
 #   scripts/bench.sh site-copy [--json] [--gigabytes N] [--nodes N] [--megabits N] [--cuts N]
 #   scripts/bench.sh restore  [--json] [--gigabytes N] [--nodes N]
+#   scripts/bench.sh sites    [--moves N] [--disasters N] [--witness]
 set -euo pipefail
 # shellcheck source=scripts/lib/setup.sh
 . "$(dirname "$0")/lib/setup.sh"
 
 case "${1:-}" in
-commit | copy | failover | proxy | wan | bridge | site-copy | restore) bench=bench-$1 ;;
-*) die "which measurement: scripts/bench.sh commit | copy | failover | proxy | wan | bridge | site-copy | restore" ;;
+commit | copy | failover | proxy | wan | bridge | site-copy | restore | sites) bench=bench-$1 ;;
+*) die "which measurement: scripts/bench.sh commit | copy | failover | proxy | wan | bridge | site-copy | restore | sites" ;;
 esac
 [ "$1" != proxy ] || need_packages haproxy >&2
 shift

@@ -74,6 +74,7 @@ say "the quickstart"
 "$root/scripts/quickstart.sh"
 say "the topologies"
 "$root/topologies/standard-ha/run-local.sh" --demo --no-build
+"$root/topologies/two-sites/run-local.sh" --no-build
 "$root/topologies/galera-bridge/run-local.sh" --demo --no-build
 if [ "$(id -u)" = 0 ]; then "$root/topologies/galera-bridge/follow-readme.sh"; fi
 say "faults of a bridge between two Galera clusters under load"

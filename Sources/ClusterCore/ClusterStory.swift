@@ -3,7 +3,11 @@
 /// Members exchange the last lines with their reports, so each can tell the story, also of the time when it was away.
 public struct ClusterStory: Sendable, Hashable, Codable {
     public struct Line: Sendable, Hashable, Codable {
-        public enum Kind: String, Sendable, Hashable, Codable { case lost, back, leads }
+        public enum Kind: String, Sendable, Hashable, Codable {
+            case lost, back, leads, troubled, well
+
+            public var isAboutTrouble: Bool { self == .troubled || self == .well }
+        }
 
         /// Milliseconds since 1970, by the clock of the leader that tells it.
         public var atMs: Int64
@@ -40,7 +44,7 @@ public struct ClusterStory: Sendable, Hashable, Codable {
     public mutating func look(at contacts: [Contact], nowMs: Int64) -> [Line] {
         var new: [Line] = []
         for contact in contacts {
-            let last = lines.last { $0.member == contact.member && $0.kind != .leads }
+            let last = last(of: [.lost, .back], about: contact.member)
             let isLost = contact.silence > Self.silenceMax
             guard isLost != (last?.kind == .lost) else { continue }
             if isLost {
@@ -60,11 +64,30 @@ public struct ClusterStory: Sendable, Hashable, Codable {
         return add(new)
     }
 
+    /// The same for a member that answers.
+    ///
+    /// - Parameter trouble: Why it does not do its job, and for how long that has been so.
+    public mutating func look(at member: String, trouble: (text: String, lasts: Duration)?, nowMs: Int64) -> [Line] {
+        let last = last(of: [.troubled, .well], about: member)
+        if let trouble {
+            guard last?.kind != .troubled, trouble.lasts > Self.silenceMax else { return [] }
+            let begun = max(nowMs - trouble.lasts.wholeMilliseconds, (last?.atMs ?? 0) + 1)
+            return add([Line(atMs: begun, kind: .troubled, member: member, text: "\(member): \(trouble.text)")])
+        }
+        guard let last, last.kind == .troubled else { return [] }
+        let text = "\(member) works again, after \(Duration.milliseconds(nowMs - last.atMs).inWords)"
+        return add([Line(atMs: max(nowMs, last.atMs + 1), kind: .well, member: member, text: text)])
+    }
+
+    private func last(of kinds: [Line.Kind], about member: String) -> Line? {
+        lines.last { $0.member == member && kinds.contains($0.kind) }
+    }
+
+    /// Why writes are taken elsewhere than before, or again.
+    public enum Cause: Sendable { case handover, lostMember, lostDatabase, lostSite }
+
     /// A new leader's database takes writes.
     ///
-    /// Why writes are taken elsewhere than before, or again.
-    public enum Cause: Sendable { case handover, lostMember, lostDatabase }
-
     /// - Parameters:
     ///   - previous: Who took writes before, which may be the same; nil if nobody knows.
     ///   - waited: How long nobody took writes; nil if that is not known.
@@ -76,6 +99,7 @@ public struct ClusterStory: Sendable, Hashable, Codable {
                 switch cause {
                 case .handover: ", because \(previous) handed over"
                 case .lostMember: ", because \(previous) was lost"
+                case .lostSite: ", because \(previous) was lost with the majority; its last writes may be missing"
                 case .lostDatabase: ", because \(previous == leader ? "its" : previous + "'s") database was lost"
                 }
             } ?? ""
@@ -91,7 +115,11 @@ public struct ClusterStory: Sendable, Hashable, Codable {
         // What was told last of a lost member stays, or the leader would tell it again.
         while lines.count > Self.linesMax,
             let oldest = lines.firstIndex(where: { line in
-                line.kind != .lost || lines.last { $0.member == line.member && $0.kind != .leads } != line
+                switch line.kind {
+                case .lost: last(of: [.lost, .back], about: line.member) != line
+                case .troubled: last(of: [.troubled, .well], about: line.member) != line
+                case .back, .well, .leads: true
+                }
             })
         {
             lines.remove(at: oldest)

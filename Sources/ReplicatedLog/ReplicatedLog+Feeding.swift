@@ -6,7 +6,7 @@ extension ReplicatedLog {
     public enum Append {
         case send(AppendRequest, [Batch])
         /// The batches are no longer in memory: read them (``Log/read(from:bytesMax:)``), which blocks, and ask
-        /// ``isWanted(_:by:)`` before sending them.
+        /// ``isWanted(_:by:)`` before sending those that the request carries.
         case read(AppendRequest)
     }
 
@@ -14,7 +14,9 @@ extension ReplicatedLog {
     public func nextAppend(to peer: NodeNumber, bytesMax: Int) -> Append? {
         guard failure == nil, let request = raft.nextAppend(to: peer) else { return nil }
         guard request.mayCarryEntries else { return .send(request, []) }
-        return entries.cached(from: request.prev.lsn.next, bytesMax: bytesMax).map { .send(request, $0) }
+        return entries.cached(from: request.prev.lsn.next, bytesMax: bytesMax).map {
+            .send(request, request.carried(of: $0))
+        }
             ?? .read(request)
     }
 
@@ -29,5 +31,12 @@ extension ReplicatedLog {
     @discardableResult
     public func sent(_ request: AppendRequest, _ batches: [Batch], to peer: NodeNumber) -> Bool {
         raft.sent(request, to: peer, through: batches.last?.last ?? request.prev.lsn)
+    }
+}
+
+extension AppendRequest {
+    /// - Parameter batches: those that follow ``prev``.
+    public func carried(of batches: [Batch]) -> [Batch] {
+        passesOnThrough == nil ? batches : batches.filter { mayCarry($0.last) }
     }
 }

@@ -40,4 +40,14 @@ import Testing
         #expect(first.lines.count == ClusterStory.linesMax)
         #expect(first.look(at: [contact(3_600)], nowMs: 3_607_000).isEmpty, "db2 is still known to be lost")
     }
+
+    @Test func aTroubleThatLastsIsToldOnceWithItsEnd() {
+        var story = ClusterStory()
+        #expect(story.look(at: "db2", trouble: ("its disk is full", .seconds(1)), nowMs: 11_000).isEmpty)
+        for second: Int64 in 3...9 {
+            _ = story.look(at: "db2", trouble: ("its disk is full", .seconds(second)), nowMs: 10_000 + second * 1_000)
+        }
+        for _ in 1...2 { _ = story.look(at: "db2", trouble: nil, nowMs: 20_000) }
+        #expect(story.lines.map(\.text) == ["db2: its disk is full", "db2 works again, after 10.0 s"])
+    }
 }

@@ -9,7 +9,7 @@ struct LabCommand: ParsableCommand {
         subcommands: [
             Chaos.self, CommitBenchmark.self, FailoverBenchmark.self, ProxyBenchmark.self, WANBenchmark.self,
             WANCommand.self, BridgeChaos.self, BridgeLocal.self, BridgeBenchmark.self, CopyBenchmark.self,
-            BackupChaos.self, SiteCopyBenchmark.self, RestoreBenchmark.self,
+            BackupChaos.self, SiteCopyBenchmark.self, RestoreBenchmark.self, SitesBenchmark.self,
         ])
 }
 

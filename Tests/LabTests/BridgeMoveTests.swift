@@ -101,4 +101,38 @@ struct BridgeMoveTests {
             #expect((site["choice"] as? String)?.contains("binary logs") == true || site["choice"] != nil)
         }
     }
+
+    @Test func aThirdSiteIsLoadedComparedAndTakesTheWrites() throws {
+        try BridgeTests.withBridge("bridge-three", nodes: 1) { lab in
+            func write(_ id: Int, at cluster: GaleraCluster) throws {
+                _ = try Lab.eventually("\(cluster.name) takes writes") {
+                    try cluster.nodes[0].client().query("INSERT INTO appends VALUES (\(id), '\(cluster.name)', '')")
+                }
+                try lab.waitUntilEqualPositions(from: cluster)
+                _ = try Lab.eventually("all sites are equal") { try lab.requireEqual() }
+            }
+            try BridgeWorkload.prepare(lab.a)
+            try write(1, at: lab.a)
+            try lab.switchOver(to: lab.agentB, at: lab.agentA)
+            try write(2, at: lab.b)
+            let c = try lab.addSite("c")
+            try write(3, at: lab.b)
+            try Lab.run(Lab.agent, ["bridge", "reload", "--yes", "--config", c.agent.configuration])
+            try lab.switchOver(to: c.agent, at: lab.agentA)
+            try write(4, at: c.cluster)
+
+            let stray = try lab.b.nodes[0].administrator()
+            try stray.query("SET SESSION wsrep_on = OFF, sql_log_bin = 0")
+            try stray.query("INSERT INTO \(LabNode.schema).appends VALUES (99, 'b', '')")
+            let verdict = try Lab.run(Lab.agent, ["verify", "--config", c.agent.configuration], expecting: 1).output
+            #expect(verdict.contains("agent-b") && verdict.contains("appends"), "\(verdict)")
+            try stray.query("DELETE FROM \(LabNode.schema).appends WHERE id = 99")
+            try lab.waitUntilEqualPositions(from: c.cluster)
+
+            c.agent.endAgent(SIGKILL)
+            c.cluster.nodes[0].kill()
+            _ = try Lab.eventually("the site counts as lost") { try switchover(lab.agentA, ["--force", "--yes"]) }
+            try write(5, at: lab.a)
+        }
+    }
 }

@@ -9,21 +9,16 @@ extension LabTests {
     @Suite struct SiteTests {
         @Test func theOtherSiteTakesOverAsAWholeByPlanAndInADisaster() throws {
             try LabTests.withCluster("sites", nodes: 0, settings: LabCluster.quickElections) { cluster in
-                for number in 1...6 {
-                    let lines = number < 4 ? ["site = \"east\""] : ["site = \"west\"", "role = \"learner\""]
-                    try cluster.addNode(more: ["node": lines])
-                }
-                try cluster.start(6)
-                let (east, west) = (Array(cluster.nodes[..<3]), Array(cluster.nodes[3...]))
-                try Workload.prepare(cluster)
+                let lab = try SiteLab(cluster, witness: false)
+                let (east, west) = (lab.hosts("east"), lab.hosts("west"))
                 let workload = Workload(cluster: cluster, clients: 4)
                 workload.start()
                 defer { workload.stop() }
-                for (site, voters) in [("west", west), ("east", east)] {
+                for site in ["west", "east"] {
                     let before = workload.acknowledgedCount
                     // Asked anywhere.
                     print(try cluster.command(cluster.nodes[4], ["switchover", "--site", site]))
-                    try requireVoters(voters, cluster)
+                    try lab.requireVoters(at: site)
                     try Lab.eventually("writes go on") { workload.acknowledgedCount > before + 100 }
                 }
                 workload.stop()
@@ -34,10 +29,7 @@ extension LabTests {
                     #expect(verdict.isClean, "\(node.id): \(verdict)")
                 }
 
-                for node in east {
-                    node.signalAgent(SIGKILL)
-                    node.signalDatabase(SIGKILL)
-                }
+                lab.burn("east")
                 let refused = try cluster.command(west[2], ["recover", "--site", "east", "--yes"], expecting: 1)
                 #expect(refused.contains("this host belongs to west"), "\(refused)")
                 let begun = ContinuousClock.now
@@ -48,27 +40,55 @@ extension LabTests {
                 let leader = try cluster.waitUntilWritable()
                 print("writes \(ContinuousClock.now - begun) after the first command")
                 try leader.client().query("CREATE TABLE after_the_fire (id INT PRIMARY KEY)")
-                try requireVoters(west, cluster)
+                try lab.requireVoters(at: "west")
 
                 // The old site takes no writes, and stands by again.
-                for node in east {
-                    node.endAgent(SIGKILL)
-                    try node.start(.again)
-                }
-                try cluster.waitUntilComplete()
-                try requireVoters(west, cluster)
+                try lab.bringBack("east")
+                try lab.requireVoters(at: "west")
                 try cluster.requireEqual()
             }
         }
 
-        private func requireVoters(_ nodes: [LabNode], _ cluster: LabCluster) throws {
-            let wanted = Set(nodes.map(\.id))
-            try Lab.eventually("\(wanted.sorted()) vote") {
-                let answer = try cluster.leader().http("GET", "/cluster/nodes")
-                let list = try JSONSerialization.jsonObject(with: answer.body) as? [[String: Any]] ?? []
-                let voters = Set(list.filter { $0["role"] as? String == "voter" }.compactMap { $0["id"] as? String })
-                guard voters == wanted else { throw LabError("\(voters.sorted()) vote") }
-                return true
+        @Test(.enabled(if: PacketWAN.obstacle == nil)) func theLogCrossesOnceAndAWitnessLetsTheOtherSiteTakeOver()
+            throws
+        {
+            let wan = try PacketWAN(.ideal, sites: 3)
+            defer { wan.remove() }
+            try LabTests.withCluster("takeover", nodes: 0, settings: [:], tls: true) { cluster in
+                let lab = try SiteLab(cluster, witness: true, wan: wan)
+                let witness = cluster.nodes[6]
+                try lab.waitUntilTakesOverByItself("west")
+                try cluster.leader().client().query("CREATE TABLE noise (bytes BLOB)")
+                // A feeder that waits too long for a processor is replaced, which costs bytes.
+                try Lab.eventually("4 MB leave east twice: for west, and for the witness") {
+                    let (before, leader) = (wan.counters(from: .home).bytes, try cluster.leader())
+                    try leader.client().query("INSERT INTO noise SELECT RANDOM_BYTES(1000) FROM seq_1_to_4000")
+                    let last = try leader.status().log.committedLsn
+                    try Lab.eventually("all have them") {
+                        try cluster.nodes.allSatisfy { try $0.status().log.durableLsn >= last }
+                    }
+                    return wan.counters(from: .home).bytes - before < 10_000_000
+                }
+
+                // Only the witness hears of the last write.
+                wan.isolate(2, .both)
+                _ = try Lab.eventually("east writes") {
+                    try cluster.leader().client().query("CREATE OR REPLACE TABLE last (id INT)")
+                }
+                let last = try cluster.leader().status().log.committedLsn
+                try Lab.eventually("the witness has it") { try witness.status().log.committedLsn >= last }
+                wan.isolate(1, .both)
+                lab.burn("east")
+                wan.heal(2)
+                try lab.requireVoters(at: "west")
+                try Lab.eventually("the witness follows west") { try witness.status().log.committedLsn > last + 1 }
+                #expect(cluster.tail(witness, lines: .max).contains("transactions that only its log had are exported"))
+
+                wan.heal(1)
+                try lab.bringBack("east")
+                try lab.waitUntilTakesOverByItself("east")
+                witness.endAgent(SIGTERM)
+                #expect(try cluster.requireEqual()["last"] == nil)
             }
         }
     }

@@ -45,6 +45,9 @@ import Testing
                         term: term(), sentAt: Instant(nanoseconds: number()), durable: lsn(), received: lsn(),
                         mayLead: flag())),
                 .timeoutNow(TimeoutNow(term: term())),
+                .standby(StandbyMessage(term: term(), .order(feeder: flag() ? NodeNumber(1_023) : nil, commit: lsn()))),
+                .standby(StandbyMessage(term: term(), .answer(isFed: flag()))),
+                .standby(StandbyMessage(term: term(), .fetch(after: lsn(), restarts: flag()))),
             ]
         }
 
@@ -54,7 +57,11 @@ import Testing
                     repeating: UInt8.random(in: 0...255, using: &random), count: Int.random(in: 0...300, using: &random)
                 )
             }
-            return (AppendRequest(term: term(), prev: position(), commit: lsn(), mayCarryEntries: true), batches)
+            return (
+                AppendRequest(
+                    term: term(), prev: position(), commit: lsn(), mayCarryEntries: true,
+                    passesOnThrough: flag() ? lsn() : nil), batches
+            )
         }
     }
 
@@ -75,7 +82,7 @@ import Testing
         var maker = Maker(random: SplitMix64(seed: seed))
         let (request, batches) = maker.append()
         let decoded = try RaftMessageCodec.decode(joined(RaftMessageCodec.encodeAppend(request, batches: batches)))
-        #expect(decoded.message == request.message(carrying: []))
+        #expect(decoded.message == .append(request.head))
         #expect(decoded.batches == batches)
     }
 

@@ -218,26 +218,26 @@ longest_pause() {
 }
 
 same_position() {
-    [ "$(for name in "${nodes[@]}"; do local_at "$name" -e 'SELECT @@gtid_binlog_pos' || echo "none at $name"; done |
+    [ "$(for name in "$@"; do local_at "$name" -e 'SELECT @@gtid_binlog_pos' || echo "none at $name"; done |
         sort -u | wc -l)" = 1 ]
 }
 # A transaction is in the binlog before its rows can be seen.
 same_rows() {
-    [ "$(for name in "${nodes[@]}"; do local_at "$name" -e 'CHECKSUM TABLE app.notes' || echo "none at $name"; done |
+    [ "$(for name in "$@"; do local_at "$name" -e 'CHECKSUM TABLE app.notes' || echo "none at $name"; done |
         sort -u | wc -l)" = 1 ]
 }
 
-# Every node holds the same, and everything that was confirmed.
+# compare NAME…: each of these nodes holds the same, and everything that was confirmed.
 compare() {
     local name missing
-    wait_for "all have applied the same transactions" 120 same_position
-    wait_for "all hold the same rows" 60 same_rows
-    for name in "${nodes[@]}"; do
+    wait_for "all have applied the same transactions" 120 same_position "$@"
+    wait_for "all hold the same rows" 60 same_rows "$@"
+    for name in "$@"; do
         printf '   %-10s %s rows, checksum %s\n' "$name" "$(local_at "$name" -e 'SELECT COUNT(*) FROM app.notes')" \
             "$(local_at "$name" -e 'CHECKSUM TABLE app.notes' | cut -f2)"
     done
     missing=$(cut -d' ' -f2 "$dir/written" | sort >"$dir/a"
-        local_at "${nodes[-1]}" -e 'SELECT id FROM app.notes' | sort >"$dir/b"
+        local_at "$name" -e 'SELECT id FROM app.notes' | sort >"$dir/b"
         comm -23 "$dir/a" "$dir/b" | wc -l)
     [ "$missing" = 0 ] || die "$missing confirmed writes are missing"
     echo "   $(written) confirmed writes, none missing; the longest pause between two was $(longest_pause) ms"

@@ -70,5 +70,5 @@ if [ $demo = no ]; then
 fi
 say "the writer stops; what was confirmed is on every node, the learner too"
 stop_writer
-compare
+compare "${nodes[@]}"
 say "done; everything is stopped and removed"

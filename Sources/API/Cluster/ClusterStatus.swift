@@ -8,17 +8,20 @@ public struct ClusterStatus: Sendable, Hashable, Codable {
     public var members: [MemberStatus]
     /// Whether the members connect Galera clusters, which take writes by themselves; missing otherwise.
     public var bridge: Bool?
+    /// The witness that lets a site take over by itself; missing if a person decides.
+    public var arbiter: String?
 
     enum CodingKeys: String, CodingKey {
         case leaderID = "leader_id"
-        case term, members, bridge
+        case term, members, bridge, arbiter
     }
 
-    public init(leaderID: String?, term: Term, members: [MemberStatus], bridge: Bool? = nil) {
+    public init(leaderID: String?, term: Term, members: [MemberStatus], bridge: Bool? = nil, arbiter: String? = nil) {
         self.leaderID = leaderID
         self.term = term
         self.members = members
         self.bridge = bridge
+        self.arbiter = arbiter
     }
 }
 
@@ -57,6 +60,8 @@ public struct MemberStatus: Sendable, Hashable, Codable {
     public var condition: MemberCondition?
     /// Of a bridge's member: whether applications can write at its site now.
     public var writable: Bool?
+    /// Of a member at a site that stands by: how far it is behind.
+    public var lagSeconds: Double?
     /// Missing while its database is not being replaced by a copy.
     public var rebuild: RebuildRecord?
     /// When its database was last replaced by a copy; missing if that was before its agent started.
@@ -66,6 +71,7 @@ public struct MemberStatus: Sendable, Hashable, Codable {
 
     enum CodingKeys: String, CodingKey {
         case id, number, role, site, address, api, state, condition, rebuild, software, writable
+        case lagSeconds = "lag_s"
         case copiedAt = "copied_at"
         case matchLSN = "match_lsn"
         case appliedLSN = "applied_lsn"

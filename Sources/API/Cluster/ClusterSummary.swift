@@ -27,7 +27,14 @@ extension ClusterStatus {
                 }
                 let behind = last.rawValue - min(last.rawValue, nearest.rawValue)
                 let some = working.count < hosts.count ? " with \(working.count) of \(hosts.count) hosts" : ""
-                return " \(site) stands by\(some), \(behind == 0 ? "and has everything" : "\(behind) entries behind")."
+                let seconds = working.compactMap(\.lagSeconds).min()
+                let lag = seconds.map { Duration.seconds($0).inWords } ?? "\(behind) entries"
+                let state = behind == 0 && seconds ?? 0 < 2 ? "has everything" : "is \(lag) behind"
+                let isAutomatic =
+                    members.contains { $0.id == arbiter && $0.state != .offline }
+                    && working.count > max(1, hosts.count / 2)
+                    && seconds.map { .seconds($0) < Raft.takeoverLagMax } == true
+                return " \(site) \(state) and can take over\(some)\(isAutomatic ? ", by itself" : "")."
             }.joined()
     }
 
@@ -54,6 +61,9 @@ extension ClusterStatus {
         guard leaderID != nil else { return "No leader: the cluster takes no writes." }
         let spare = spareHosts
         guard spare >= 0 else { return "Too few voters work: writes may wait." }
+        if let full = members.first(where: { $0.condition?.full == true }) {
+            return "Degraded: \(full.id) refuses new clients."
+        }
         let hosts = spare == 1 ? "host" : "hosts"
         if working == members.count {
             // One or two voters.
@@ -76,7 +86,7 @@ extension MemberStatus {
     fileprivate var siteName: String { site.isEmpty ? id : site.hasPrefix("site") ? site : "site \(site)" }
 
     /// Lagging is slow, not ill. One whose disk is full serves reads, and takes nothing in.
-    var isHealthy: Bool { (state == .active || state == .lagging) && condition == nil }
+    var isHealthy: Bool { (state == .active || state == .lagging) && (condition == nil || condition?.full == true) }
 
     /// Whether it confirms writes, whatever its database does.
     var keepsLog: Bool {

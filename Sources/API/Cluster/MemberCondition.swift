@@ -8,8 +8,11 @@ public struct MemberCondition: Sendable, Hashable, Codable {
     @OrNull public var action: String?
     /// What a person can do.
     @OrNull public var advice: String?
+    /// The database works, and has no room for more clients; missing otherwise.
+    public var full: Bool?
 
-    public init(since: String, reason: String, action: String?, advice: String?) {
+    public init(since: String, reason: String, action: String?, advice: String?, full: Bool? = nil) {
+        self.full = full
         self.since = since
         self.reason = reason
         self.action = action

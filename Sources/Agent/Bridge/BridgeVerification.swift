@@ -6,7 +6,7 @@ import Logging
 import MariaDBClient
 import ReplicatedLog
 
-/// Compares the rows of a bridge's two sites while clients write.
+/// Compares the rows of a bridge's primary site with those of each other one while clients write.
 ///
 /// The other site stops applying for a moment. The primary holds its rows as of some transaction, the other one applies the log
 /// exactly through that transaction, holds its rows too, and goes on. Then both read at leisure. (docs/decisions/0028)
@@ -63,7 +63,7 @@ final class BridgeVerification {
                     "a bridge repairs no rows by itself; /usr/share/doc/wolfscale/docs/verify.md says how you correct them"
             )
         }
-        guard case .sourcing(.running, _) = bridge.bridge.state, let other = context.otherSite else {
+        guard case .sourcing(.running, _) = bridge.bridge.state, !context.otherSites.isEmpty else {
             throw .unavailable(reason: "the bridge does not run; see `wolfscale status`", retryAfterSeconds: 5)
         }
         let previous = work
@@ -76,10 +76,13 @@ final class BridgeVerification {
             await previous?.value
             status = fresh
             do {
-                try await compareAll(only: request.table, with: other)
+                for other in context.otherSites {
+                    status.tables = 0
+                    try await compareAll(only: request.table, with: other)
+                }
                 try Task.checkCancellation()
                 status.finish(at: Date(), isComplete: request.table == nil)
-                let count = status.differences.count
+                let count = Set(status.differences.map(\.table)).count
                 let text = "compared the rows of both sites: \(count) of \(status.tables) tables differ"
                 context.logger.log(level: status.differences.isEmpty ? .notice : .error, "\(text)")
                 context.record("verification", text)
@@ -220,7 +223,7 @@ final class BridgeVerification {
         if let only, found.tables.isEmpty {
             throw AgentError(found.skipped.first ?? "there is no table \(only); write SCHEMA.TABLE")
         }
-        status.skipped = Array(found.skipped.prefix(Self.listedMax))
+        for text in found.skipped { skip(text) }
         return found.tables
     }
 
@@ -273,7 +276,7 @@ final class BridgeVerification {
             if part.through == whole.through { break }
             rest.after = part.through
         }
-        if let index = status.differences.firstIndex(where: { $0.table == table.description }) {
+        if let index = status.differences.firstIndex(where: { $0.node == other.id && $0.table == table.description }) {
             keys = status.differences.remove(at: index).keys + keys
         }
         guard status.differences.count < Self.listedMax else { return skip("more tables differ than are listed") }

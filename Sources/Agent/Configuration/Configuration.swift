@@ -80,6 +80,7 @@ struct Configuration: Sendable, Equatable {
         var electionTimeoutMinMs = 1_500
         var electionTimeoutMaxMs = 3_000
         var disableAutoElection = false
+        var siteTakeover = false
     }
 
     enum ReplicationMode: String, Sendable, CaseIterable { case quorum, async }

@@ -137,6 +137,10 @@ extension Setting {
         .boolean(
             "cluster", "disable_auto_election", \.cluster.disableAutoElection,
             "true: only `wolfscale switchover` changes the leader. If the leader fails, writes wait until it is back."),
+        .boolean(
+            "cluster", "site_takeover", \.cluster.siteTakeover,
+            "true, on a witness at a third place: when the primary site is lost, the other one takes over by itself, without the last writes."
+        ),
     ]
 
     private static let tls: [Setting] = [

@@ -21,11 +21,11 @@ final class MajorityRecovery: NodePart {
                         "this host belongs to \(siteName(configuration.node.site)). Run the command on a host of \(siteName(site))"
                 )
             }
-            if let ahead = memberAhead, ahead.role.hasDatabase, ahead.site == site {
+            if let ahead = context.memberAhead(among: consensus.raft.membership.hosts(at: site)) {
                 return try await recover(request, at: ahead)
             }
         }
-        let plan = try recoveryPlan()
+        let plan = try recoveryPlan(forSite: request.site != nil)
         if request.dryRun == true { return plan }
         let lost = Set(request.site == nil ? request.lost ?? [] : plan.absent.map(\.id))
         let silent = Set(plan.absent.filter(\.role.votes).map(\.id))
@@ -43,17 +43,6 @@ final class MajorityRecovery: NodePart {
         return plan
     }
 
-    /// Another member that answers and has more of the log.
-    private var memberAhead: Member? {
-        let own = consensus.raft.log.end
-        return consensus.raft.membership.members.first { member in
-            guard member.number != identity.number, let report = context.recentReport(of: member.number),
-                let term = report.lastTerm
-            else { return false }
-            return (term, report.last) > (own.term, own.lsn)
-        }
-    }
-
     private func recover(
         _ request: RecoveryRequest, at member: Member
     ) async throws(AdministrationError) -> RecoveryPlan {
@@ -66,7 +55,7 @@ final class MajorityRecovery: NodePart {
         }
     }
 
-    private func recoveryPlan() throws(AdministrationError) -> RecoveryPlan {
+    private func recoveryPlan(forSite: Bool) throws(AdministrationError) -> RecoveryPlan {
         let raft = consensus.raft
         guard !context.isInBridge else {
             throw .refused(reason: "a site of a Galera bridge takes over by: wolfscale switchover --force")
@@ -80,12 +69,13 @@ final class MajorityRecovery: NodePart {
         let others = raft.membership.members.filter { $0.number != identity.number }.sorted { $0.id < $1.id }
         let present = others.filter { context.recentReport(of: $0.number) != nil }
         let answering = present.filter(\.role.votes).count + (raft.ownRole?.votes == true ? 1 : 0)
-        if answering >= raft.membership.quorum {
+        if answering >= raft.membership.quorum, raft.blocksTakeover(context.answeringMembers.contains) {
             throw .refused(
                 reason: "a majority of the voters answers, so nothing has to be given up. Remove lost members by: "
                     + "wolfscale members remove NODE")
         }
-        if let ahead = memberAhead {
+        // A witness votes, so it nearly always has more than a site that stands by. It exports that.
+        if let ahead = context.memberAhead(among: others.filter { !forSite || $0.role.hasDatabase }) {
             throw .refused(
                 reason: ahead.role.hasDatabase
                     ? "\(ahead.id) has more of the log than this node; run the command there"
@@ -119,25 +109,14 @@ final class MajorityRecovery: NodePart {
     /// - Parameter site: the primary one from now on. If its members only followed before, they vote, too.
     private func becomeCluster(lost: [String], site: String?) throws(AdministrationError) {
         let raft = consensus.raft
-        let onlyFollowed = !raft.membership.members.contains {
-            $0.site == site && ($0.role == .voter || $0.promoteTo == .voter)
-        }
-        let members = raft.membership.members.map { member in
-            var member = member
-            let role = member.promoteTo ?? member.role
-            let isOwn = member.number == identity.number
-            member.role = isOwn ? .voter : .learner
-            member.promoteTo = isOwn || role == .learner ? nil : role
-            if !isOwn, onlyFollowed, member.site == site { member.promoteTo = .voter }
-            return member
-        }
         let text =
             "recovered without \(lost.joined(separator: ", ")): this node's data is the cluster's, through entry \(raft.last)"
         logger.critical("\(text)")
         context.record("recovery", text)
         do {
-            var membership = Membership(members)
-            membership.primarySite = site ?? raft.membership.primarySite.map { _ in configuration.node.site }
+            var membership = raft.membership.recovered(by: identity.number, site: site)
+            // A person has decided, and the witness may be lost, too. It is named again when it has caught up.
+            membership.arbiter = nil
             consensus.handle(.forceMembership(membership, bytes: try Entry(membership: membership).body.readableBytes))
         } catch { throw .unavailable(reason: "\(error)", retryAfterSeconds: 1) }
     }

@@ -35,7 +35,7 @@ final class PrimarySite: NodePart {
             switching == nil
         else { return }
         switch VoteMove.next(raft.membership, leader: identity.number, isReady: context.administration.hasCaughtUp) {
-        case nil: break
+        case nil: nameArbiter()
         case .change(let member):
             do {
                 _ = try consensus.propose(raft.membership.setting(member))
@@ -56,6 +56,33 @@ final class PrimarySite: NodePart {
                 switching = nil
             }
         }
+    }
+
+    /// A witness says in its reports whether it lets a site take over. The log makes that the rule for every leader.
+    private func nameArbiter() {
+        var membership = consensus.raft.membership
+        let isAtThirdPlace = { [membership] (member: Member) in membership.hosts(at: member.site).isEmpty }
+        if let arbiter = membership.arbiter.flatMap({ membership[$0] }) {
+            guard context.recentReport(of: arbiter.number)?.siteTakeover == false || !isAtThirdPlace(arbiter) else {
+                return
+            }
+            membership.arbiter = nil
+        } else {
+            // A leader of an older release would go on although it is cut off.
+            guard context.others.allSatisfy({ context.recentReport(of: $0.number)?.siteTakeover != nil }),
+                !membership.standbySites.isEmpty,
+                let witness = context.others.first(where: {
+                    $0.role == .witness && isAtThirdPlace($0)
+                        && context.recentReport(of: $0.number)?.siteTakeover == true
+                })
+            else { return }
+            membership.arbiter = witness.number
+        }
+        do {
+            _ = try consensus.propose(membership)
+            let how = membership.arbiter == nil ? "by `wolfscale recover --site` only" : "by itself"
+            logger.notice("if the primary site is lost, another one takes over \(how)")
+        } catch { logger.debug("the witness is named later", metadata: ["reason": "\(error)"]) }
     }
 
     /// - Returns: why it stayed.
@@ -108,7 +135,7 @@ final class PrimarySite: NodePart {
     /// Who would lead at that site.
     private func siteHeir(_ site: String) throws(AdministrationError) -> Member {
         let membership = consensus.raft.membership
-        let there = membership.members.filter { $0.site == site && $0.role.hasDatabase }
+        let there = membership.hosts(at: site)
         guard !there.isEmpty else {
             let known = Set(membership.members.map(\.site)).subtracting([""]).sorted().joined(separator: ", ")
             throw .notFound(

@@ -62,7 +62,31 @@ final class NodeContext {
     var others: [Member] { consensus.raft.membership.members.filter { $0.number != identity.number } }
 
     /// Of a bridge.
-    var otherSite: Member? { others.first(where: \.role.hasDatabase) }
+    var otherSites: [Member] { others.filter { ($0.promoteTo ?? $0.role).hasDatabase } }
+
+    /// The other site that takes the writes, or did so last.
+    var sourceSite: Member? {
+        otherSites.first { $0.number == consensus.raft.leader } ?? otherSites.first(where: \.role.votes)
+            ?? otherSites.first
+    }
+
+    /// The other site that could take them soonest.
+    var nextSite: Member? {
+        func applied(_ member: Member) -> LSN {
+            recentReport(of: member.number).flatMap { $0.database == .replica ? $0.applied : nil } ?? .zero
+        }
+        return otherSites.max { applied($0) < applied($1) }
+    }
+
+    /// The member that answers and has most of the log, if that is more than this one has.
+    func memberAhead(among members: [Member]) -> Member? {
+        var best = (member: nil as Member?, end: (consensus.raft.log.lastTerm, consensus.raft.last))
+        for member in members {
+            guard let report = recentReport(of: member.number), let term = report.lastTerm else { continue }
+            if (term, report.last) > best.end { best = (member, (term, report.last)) }
+        }
+        return best.member
+    }
 
     var isOnlyDatabase: Bool { consensus.raft.membership.members.count(where: \.role.hasDatabase) == 1 }
 

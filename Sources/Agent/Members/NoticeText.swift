@@ -102,6 +102,8 @@ extension RoleChangeReason {
         case .removed: "its membership has changed"
         case .requested(let reason): reason
         case .mayNotLead: "its database cannot lead"
+        case .siteLost: "the primary site is lost, and the witness agrees"
+        case .siteCutOff: "neither the witness nor the other site answers, so that site may take over"
         case .forcedMembership: "an administrator changed the members by force"
         case .provisioned: "its log begins anew"
         }

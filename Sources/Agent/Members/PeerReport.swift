@@ -73,6 +73,12 @@ struct PeerReport: Codable, Sendable {
     var renewedKeys: [String: Date]?
     /// What happened to the cluster lately.
     var story: [ClusterStory.Line]?
+    /// Its `cluster.site_takeover`; missing in releases that know neither that nor feeders.
+    var siteTakeover: Bool?
+    /// Of a member that stands by: it has all that was committed so long ago.
+    var logAgeSeconds: Double?
+    /// The lines of the story that older releases cannot read.
+    var troubles: [ClusterStory.Line]?
 }
 
 /// A report and when it came.

@@ -1,3 +1,4 @@
+import API
 import ClusterCore
 import Foundation
 import Logging
@@ -14,7 +15,10 @@ final class StoryTeller: NodePart {
     /// Whose database took writes last, until when at least, and why it stopped; a member that says nothing is lost.
     private var writer: (number: NodeNumber, until: ClusterCore.Instant, end: ClusterStory.Cause)?
 
-    var lines: [ClusterStory.Line] { story.lines }
+    /// The era of terms in which it did.
+    private var writersEra: UInt64 = 0
+    private var troubledSince: [NodeNumber: ClusterCore.Instant] = [:]
+    private var changedAt = Consensus.now
 
     init(_ context: NodeContext) {
         self.context = context
@@ -26,7 +30,7 @@ final class StoryTeller: NodePart {
     /// - Parameter database: The state that a member has told of its database.
     func saw(_ database: ServingState, of member: NodeNumber, at now: ClusterCore.Instant) {
         switch database {
-        case .primary: writer = (member, now, .lostMember)
+        case .primary: (writer, writersEra) = ((member, now, .lostMember), consensus.raft.term.era)
         case .draining where writer?.number != member || writer?.end != .handover: writer = (member, now, .handover)
         default: if writer?.number == member, writer?.end == .lostMember { writer?.end = .lostDatabase }
         }
@@ -34,7 +38,7 @@ final class StoryTeller: NodePart {
 
     /// The leader tells who is gone, and who is back.
     func lookAtMembers(own state: ServingState) {
-        guard consensus.raft.role == .leader else { return }
+        guard consensus.raft.role == .leader else { return troubledSince = [:] }
         let now = Consensus.now
         saw(state, of: identity.number, at: now)
         let contacts = context.others.compactMap { member in
@@ -45,6 +49,20 @@ final class StoryTeller: NodePart {
             }
         }
         tell(story.look(at: contacts, nowMs: nowMs))
+        for member in consensus.raft.membership.members {
+            guard let report = context.report(of: member.number) else { continue }
+            let since = troubledSince[member.number] ?? now
+            troubledSince[member.number] = report.condition == nil ? nil : since
+            let trouble = report.condition.map { (String($0.reason.prefix(300)), now.duration(since: since)) }
+            tell(story.look(at: member.id, trouble: trouble, nowMs: nowMs))
+        }
+    }
+
+    /// The story is larger than all the rest of a report. So it goes for a second after each change, and then in every tenth.
+    func fill(_ report: inout PeerReport) {
+        guard Consensus.now.duration(since: changedAt).components.seconds % 10 == 0 else { return }
+        report.story = story.lines.filter { !$0.kind.isAboutTrouble }
+        report.troubles = story.lines.filter(\.kind.isAboutTrouble)
     }
 
     func heard(_ lines: [ClusterStory.Line]) { tell(story.add(lines)) }
@@ -55,19 +73,20 @@ final class StoryTeller: NodePart {
         tell(
             story.leads(
                 identity.nodeID, after: writer.flatMap { consensus.raft.membership[$0.number]?.id },
-                writer?.end ?? .lostMember,
+                consensus.raft.term.era > writersEra ? .lostSite : writer?.end ?? .lostMember,
                 waited: writer.map { now.duration(since: $0.until) }, nowMs: nowMs))
-        writer = (identity.number, now, .lostMember)
+        saw(.primary, of: identity.number, at: now)
     }
 
     private var nowMs: Int64 { Int64(Date().timeIntervalSince1970 * 1_000) }
 
     private func tell(_ lines: [ClusterStory.Line]) {
         guard !lines.isEmpty else { return }
+        changedAt = Consensus.now
         for line in lines {
             switch line.kind {
-            case .lost: logger.warning("\(line.text)")
-            case .back, .leads: logger.notice("\(line.text)")
+            case .lost, .troubled: logger.warning("\(line.text)")
+            case .back, .well, .leads: logger.notice("\(line.text)")
             }
             context.record("cluster", line.text, at: Date(timeIntervalSince1970: Double(line.atMs) / 1_000))
         }

@@ -58,7 +58,12 @@ extension Node: NodeSpeaker {
             membership: consensus.replica.membershipLSN, condition: condition, lastTerm: raft.log.lastTerm,
             eraStart: eraStart, traffic: ownTraffic,
             software: MemberSoftware(agent: AgentVersion.text, mode: served.status.mode),
-            apiByLink: configuration.apiSocket != nil, renewedKeys: context.removedMembers.renewed, story: story.lines)
+            apiByLink: configuration.apiSocket != nil, renewedKeys: context.removedMembers.renewed)
+        story.fill(&report)
+        report.logAgeSeconds = raft.completeAsOf.map {
+            (Consensus.now.duration(since: $0) / .milliseconds(100)).rounded() / 10
+        }
+        report.siteTakeover = configuration.cluster.siteTakeover
         if context.pause.saidAtMs > 0 { report.pause = context.pause }
         if raft.role == .leader {
             report.leftBehind = context.leftBehind
@@ -85,7 +90,8 @@ extension Node: NodeSpeaker {
         let now = Consensus.now
         context.reports[peer] = ReceivedReport(content: report, at: now)
         context.lastHeard[peer] = now
-        story.heard(report.story ?? [])
+        if report.siteTakeover == nil { consensus.knowStandby.remove(peer) } else { consensus.knowStandby.insert(peer) }
+        story.heard((report.story ?? []) + (report.troubles ?? []))
         story.saw(report.database, of: peer, at: now)
         context.passes.received(report.apiKey, from: peer.rawValue, isLinked: report.apiByLink == true)
         if let renewed = report.renewedKeys { credentials.learn(renewedKeys: renewed) }

@@ -96,7 +96,7 @@ extension Node {
         return MemberCondition(
             since: (problemSince?.since ?? Date()).formatted(.iso8601), reason: problem.reason,
             action: problem.action,
-            advice: problem.advice)
+            advice: problem.advice, full: problem.refusesClients)
     }
 
     private func findProblem() -> MemberProblem? {
@@ -115,7 +115,8 @@ extension Node {
         let raft = consensus.raft
         return ClusterStatus(
             leaderID: raft.leader.flatMap { raft.membership[$0]?.id }, term: raft.term,
-            members: raft.membership.members.map(memberStatus), bridge: context.isInBridge ? true : nil)
+            members: raft.membership.members.map(memberStatus), bridge: context.isInBridge ? true : nil,
+            arbiter: raft.membership.arbiter.flatMap { raft.membership[$0]?.id })
     }
 
     func memberStatus(_ member: Member) -> MemberStatus {
@@ -137,6 +138,7 @@ extension Node {
             let report = ownReport
             (status.condition, status.rebuild) = (report.condition, report.rebuild)
             (status.copiedAt, status.software) = (report.copiedAt, report.software)
+            status.lagSeconds = secondsBehind(report)
             status.writable = site?.bridge.isWritable
             return status
         }
@@ -149,9 +151,15 @@ extension Node {
         (status.copiedAt, status.software) = (report?.content.copiedAt, report?.content.software)
         if status.state != .offline {
             (status.condition, status.rebuild) = (report?.content.condition, report?.content.rebuild)
+            status.lagSeconds = report.flatMap { secondsBehind($0.content) }
             status.writable = report?.content.site?.writable
         }
         return status
+    }
+
+    /// What has not arrived there, and what is not applied.
+    private func secondsBehind(_ report: PeerReport) -> Double? {
+        report.logAgeSeconds.map { max($0, report.lagSeconds ?? 0) }
     }
 
     private var ownState: MemberState {

@@ -55,7 +55,7 @@ extension Consensus {
         let log = log
         let from = request.prev.lsn.next
         threads.runIfActive(eventLoop: NodeLoop.eventLoop) {
-            try log.read(from: from, bytesMax: Self.messageBytesMax)
+            request.carried(of: try log.read(from: from, bytesMax: Self.messageBytesMax))
         }.whenComplete { [weak self] result in
             NodeLoop.assumeIsolated { self?.didRead(result, for: request, peer: peer) }
         }

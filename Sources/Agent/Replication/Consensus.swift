@@ -29,6 +29,8 @@ final class Consensus {
     var feeds: [NodeNumber: PeerFeed] = [:]
     /// Why no more bulk can be taken in for now; the senders are told.
     var obstacle: String? { didSet { reportQueuedBytes() } }
+    /// The peers whose release can read a ``StandbyMessage``.
+    var knowStandby: Set<NodeNumber> = []
     private var ticker: RepeatedTask?
     /// Called with every tick of Raft's clock.
     var onTick: (@NodeLoop () -> Void)?
@@ -103,6 +105,11 @@ final class Consensus {
     func received(control: ByteBuffer, from peer: NodeNumber) {
         do {
             let message = try RaftMessageCodec.decode(control).message
+            if case .standby = message {
+                knowStandby.insert(peer)
+                // With a full disk, this node neither feeds its neighbours nor is fed.
+                if obstacle != nil, raft.role != .leader { return }
+            }
             carryOut(try replica.receive(message, from: peer, now: Self.now))
             if raft.role == .leader { pump(peer) }
         } catch {
@@ -162,6 +169,7 @@ final class Consensus {
 
     private func carryOut(_ output: ReplicatedLog.Output) {
         for outbound in output.messages {
+            if case .standby = outbound.message, !knowStandby.contains(outbound.to) { continue }
             network.sendControl(PeerMessage.encode(raft: RaftMessageCodec.encode(outbound.message)), to: outbound.to)
         }
         for notice in output.notices { take(notice) }

@@ -57,41 +57,5 @@ struct MemberProblem {
     var reason: String
     var action: String?
     var advice: String?
-}
-
-/// Has a vote and a log, and no database.
-@NodeLoop
-final class Witness: Served, NodePart {
-    let context: NodeContext
-    let intake: LogIntake
-
-    init(_ context: NodeContext, intake: LogIntake) {
-        self.context = context
-        self.intake = intake
-    }
-
-    func start() {}
-    func runPeriodicTasks() {}
-    func stop() {}
-    func committed(through lsn: LSN) {}
-    func noticed(_ notice: RaftNotice) {}
-
-    var appliedLSN: LSN { consensus.raft.committed }
-    var state: ServingState { .absent }
-    var lagSeconds: Double? { 0 }
-    var status: NodeStatus.Database {
-        .init(mode: "none", state: state.rawValue, endpoint: nil, gtid: nil, writable: false)
-    }
-    var health: Health { .ok }
-    var problem: MemberProblem? { nil }
-    var warnings: [String] { [] }
-    var orphans: OrphanExport? { nil }
-    var comparison: (any RowComparison)? { nil }
-
-    func fill(_ report: inout PeerReport) {}
-    func heard(_ report: PeerReport, fromLeader: Bool) {}
-    func openCopy(for id: String) -> CopyStream { .refused("\(identity.nodeID) has no database to copy") }
-    var tunnelTarget: TunnelTarget { .refused("\(identity.nodeID) has no database of its own") }
-    var writableAddress: BackendAddress? { nil }
-    var readableAddress: (address: BackendAddress, secondsBehind: Int)? { nil }
+    var refusesClients: Bool?
 }

@@ -19,7 +19,8 @@ extension ServedDatabase {
     }
 
     var health: Health {
-        if let problem { return .failing(reason: problem.reason) }
+        // A load balancer must not take the only writable host away for being busy.
+        if let problem = fault { return .failing(reason: problem.reason) }
         return !isPrimary && consensus.raft.role == .leader ? .failing(reason: "being promoted") : .ok
     }
 
@@ -39,6 +40,15 @@ extension ServedDatabase {
     private static let lockSecondsMax = 10
 
     var problem: MemberProblem? {
+        if let fault { return fault }
+        guard driver.monitor?.observation?.refusesClients == true else { return nil }
+        return MemberProblem(
+            reason: "the database has reached max_connections, so new clients get error 1040",
+            advice: "make the applications' pools smaller, or raise max_connections in database.server_options",
+            refusesClients: true)
+    }
+
+    private var fault: MemberProblem? {
         if let requested = rebuild.requested, state != .rebuilding {
             return rebuildable(requested.reason ?? "an administrator asked for a new copy of the database")
         }

@@ -36,14 +36,14 @@ extension ServedSite {
     private func moveTarget(_ id: String?, leads: Bool, isForced: Bool) throws(AdministrationError) -> Member {
         let membership = consensus.raft.membership
         let own = membership[identity.number]
-        guard let target = id.map({ membership[id: $0] }) ?? (leads ? context.otherSite : own) else {
+        guard let target = id.map({ membership[id: $0] }) ?? (leads ? context.nextSite : own) else {
             throw id.map { .notFound(reason: "there is no member \($0)") } ?? .refused(reason: "there is no other site")
         }
         guard target.role.hasDatabase else { throw .refused(reason: "\(target.id) has no Galera cluster") }
         let isOwn = target.number == identity.number
         if leads, isOwn {
             let other =
-                context.otherSite.map { ". To move to the other site, run `wolfscale switchover --to \($0.id)`" } ?? ""
+                context.nextSite.map { ". To move to the other site, run `wolfscale switchover --to \($0.id)`" } ?? ""
             throw .refused(reason: "\(target.id) leads already" + other)
         }
         if !leads, !isOwn, isForced {
@@ -60,7 +60,7 @@ extension ServedSite {
                 source: bridge.asSource, target: targetSite(target), from: identity.nodeID, to: target.id)
         }
         // Nobody who leads answers.
-        let from = context.leader ?? context.otherSite
+        let from = context.sourceSite
         let isOwn = target.number == identity.number
         return SiteMove(
             source: .silent, target: isOwn ? bridge.asTarget : targetSite(target),
@@ -92,8 +92,14 @@ extension ServedSite {
         guard let own = raft.membership[identity.number], raft.divergedAt == nil else {
             throw .refused(reason: "this node is not a member, or has diverged itself")
         }
+        if let ahead = context.memberAhead(among: context.otherSites.filter { $0 != context.sourceSite }) {
+            throw .refused(
+                reason:
+                    "\(ahead.id) has writes that this site lacks: run `wolfscale switchover --force` there, or stop its agent"
+            )
+        }
         if dryRun {
-            let contact = context.otherSite.flatMap { context.lastHeard[$0.number] }.map {
+            let contact = context.sourceSite.flatMap { context.lastHeard[$0.number] }.map {
                 Consensus.now.duration(since: $0)
             }
             let heard =
@@ -126,7 +132,7 @@ extension ServedSite {
 
     /// Without a witness the other site's agent gets its vote at the last moment, so that its loss never stops the log.
     func databaseHandsOver(to wanted: NodeNumber?) {
-        guard let target = wanted ?? context.otherSite?.number else {
+        guard let target = wanted ?? context.nextSite?.number else {
             bridge.handle(.handOverFailed(reason: "there is no other site"))
             return leadership.transferEnded(.noCandidate)
         }

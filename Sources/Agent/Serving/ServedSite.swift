@@ -126,7 +126,8 @@ final class ServedSite: Served, Leadable, NodePart {
     }
 
     func heard(_ report: PeerReport, fromLeader: Bool) {
-        if let site = report.site { bridge.otherSiteHeld = site.nodes.compactMap { GTIDPosition($0.gtid) } }
+        let nodes = context.otherSites.flatMap { context.reports[$0.number]?.content.site?.nodes ?? [] }
+        if !nodes.isEmpty { bridge.otherSiteHeld = nodes.compactMap { GTIDPosition($0.gtid) } }
         guard fromLeader else { return }
         verification.heard(report.verification)
         guard let events = report.siteEvents, bridge.site.events != events else { return }

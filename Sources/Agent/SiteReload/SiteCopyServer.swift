@@ -5,13 +5,14 @@ import MariaDBClient
 import Probes
 import WANLink
 
-/// Gives this site's data to the other site's agent. One copy at a time; it is kept while the line is down.
+/// Gives this site's data to the other sites' agents. One copy for each; it is kept while the line is down.
 @NodeLoop
 final class SiteCopyServer {
     private unowned let bridge: BridgeDriver
     private let directory: String
     private let logger: Logger
-    private var donor: SiteCopyDonor?
+    /// By the `node.id` of who asked.
+    private var donors: [String: SiteCopyDonor] = [:]
 
     /// Called before a copy begins.
     private let prepare: @NodeLoop () async throws -> Void
@@ -44,15 +45,14 @@ final class SiteCopyServer {
         return .socket(ends.1.number)
     }
 
-    func stop() { donor?.close() }
+    func stop() { for donor in donors.values { donor.close() } }
 
     private func donor(for request: SiteCopyRequest, _ id: String) async throws -> SiteCopyDonor {
-        if let donor, donor.id == request.id { return donor }
+        if let donor = donors[id], donor.id == request.id { return donor }
         guard request.offset == 0 else {
             throw KeeperError.wrongState("the agent was restarted during the copy, which begins again")
         }
-        donor?.close()
-        donor = nil
+        donors.removeValue(forKey: id)?.close()
         try await prepare()
         let endpoint = try await quietest()
         let logger = logger
@@ -64,7 +64,7 @@ final class SiteCopyServer {
                 logger.notice("all of this site's data is read", metadata: ["node": "\(endpoint.name)"])
             }
         }
-        donor = new
+        donors[id] = new
         return new
     }
 

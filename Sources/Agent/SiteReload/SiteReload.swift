@@ -76,7 +76,7 @@ final class SiteReload: NodePart {
         guard consensus.raft.role != .leader else {
             return "this site leads. Let the other one lead first: wolfscale switchover"
         }
-        guard let other = context.otherSite else { return "there is no other site" }
+        guard let other = context.sourceSite else { return "there is no other site" }
         guard let report = context.recentReport(of: other.number) else {
             return "\(other.id) does not answer; see `wolfscale status` there"
         }
@@ -119,7 +119,7 @@ final class SiteReload: NodePart {
     // MARK: How
 
     private func load() async throws {
-        guard let other = context.otherSite, obstacle == nil else {
+        guard let other = context.sourceSite, obstacle == nil else {
             throw AgentError(obstacle ?? "there is no other site")
         }
         context.record("site.reload", "the data of \(other.id)'s site replaces this site's")

@@ -16,6 +16,8 @@ public struct Term: RawRepresentable, Hashable, Sendable, Codable, Comparable, C
     /// those it left behind can reach its term.
     public var era: UInt64 { rawValue >> Self.eraBits }
     public var nextEra: Term { Term((era + 1) << Self.eraBits) }
+    /// No ordinary election has such a term.
+    var beginsEra: Bool { era > 0 && rawValue == era << Self.eraBits }
     private static let eraBits: UInt64 = 20
 
     public static func < (a: Term, b: Term) -> Bool { a.rawValue < b.rawValue }

@@ -7,6 +7,8 @@ public struct Membership: Sendable, Hashable, Codable {
     private var lastNumber: NodeNumber?
     /// The site whose members vote, while those of the others stand by. Nil: each member has the role that it joined with.
     public var primarySite: String?
+    /// The witness with whose vote a site that stands by takes over by itself. Nil: a person decides.
+    public var arbiter: NodeNumber?
 
     public init(_ members: [Member] = []) {
         self.members = members.sorted { $0.number < $1.number }
@@ -18,6 +20,7 @@ public struct Membership: Sendable, Hashable, Codable {
         members = try fields.decode([Member].self, forKey: .members).sorted { $0.number < $1.number }
         lastNumber = try fields.decodeIfPresent(NodeNumber.self, forKey: .lastNumber)
         primarySite = try fields.decodeIfPresent(String.self, forKey: .primarySite)
+        arbiter = try fields.decodeIfPresent(NodeNumber.self, forKey: .arbiter)
         guard Set(members.map(\.number)).count == members.count else {
             throw DecodingError.dataCorruptedError(
                 forKey: .members, in: fields, debugDescription: "two members have the same number")
@@ -35,6 +38,7 @@ public struct Membership: Sendable, Hashable, Codable {
     /// The same membership with `member` added, or put in the place of the one with its number.
     public func setting(_ member: Member) -> Membership {
         var changed = removing(member.number)
+        changed.arbiter = arbiter
         changed.members.append(member)
         changed.members.sort { $0.number < $1.number }
         if self[member.number] == nil { changed.lastNumber = member.number }
@@ -44,6 +48,7 @@ public struct Membership: Sendable, Hashable, Codable {
     public func removing(_ number: NodeNumber) -> Membership {
         var changed = self
         changed.members.removeAll { $0.number == number }
+        if arbiter == number { changed.arbiter = nil }
         changed.lastNumber = lastNumber ?? members.last?.number
         return changed
     }

@@ -54,10 +54,38 @@ extension Membership {
     public func moving(to site: String) -> Membership {
         var changed = self
         changed.primarySite = site
-        let there = members.filter { $0.site == site && $0.role.hasDatabase }
+        let there = hosts(at: site)
         guard !there.contains(where: { $0.role == .voter || $0.promoteTo == .voter }) else { return changed }
         for var member in there {
             member.promoteTo = .voter
+            changed = changed.setting(member)
+        }
+        return changed
+    }
+
+    /// Those with a database. A witness is a learner while it catches up.
+    public func hosts(at site: String) -> [Member] {
+        members.filter { $0.site == site && ($0.promoteTo ?? $0.role).hasDatabase }
+    }
+
+    /// The sites whose ordinary servers do not vote, and are not about to; sorted.
+    public var standbySites: [String] {
+        Set(members.lazy.filter { $0.role == .learner && $0.promoteTo != .witness && $0.galera == nil }.map(\.site))
+            .filter { site in !site.isEmpty && site != primarySite && !hosts(at: site).contains { $0.role == .voter } }
+            .sorted()
+    }
+
+    /// After the loss of the majority: `survivor` is the only voter. The others vote again once they have caught up.
+    ///
+    /// - Parameter site: the primary one from now on. If its members only followed before, they are to vote, too.
+    public func recovered(by survivor: NodeNumber, site: String?) -> Membership {
+        var changed = site.map(moving(to:)) ?? self
+        if site == nil, primarySite != nil { changed.primarySite = self[survivor]?.site }
+        for var member in changed.members {
+            let role = member.promoteTo ?? member.role
+            let isSurvivor = member.number == survivor
+            member.role = isSurvivor ? .voter : .learner
+            member.promoteTo = isSurvivor || role == .learner ? nil : role
             changed = changed.setting(member)
         }
         return changed

@@ -6,8 +6,13 @@ public struct AppendRequest: Sendable, Hashable {
     public let commit: LSN
     /// False: send it without batches.
     public let mayCarryEntries: Bool
+    /// Of a site's feeder: no batch may end after this entry.
+    public var passesOnThrough: LSN?
 
-    public func message(carrying batches: [BatchDescriptor]) -> RaftMessage {
-        .append(AppendEntries(term: term, prev: prev, batches: batches, commit: commit))
+    /// Without batches.
+    public var head: AppendEntries {
+        AppendEntries(term: term, prev: prev, batches: [], commit: commit, isPassedOn: passesOnThrough != nil)
     }
+
+    public func mayCarry(_ lsn: LSN) -> Bool { mayCarryEntries && lsn <= passesOnThrough ?? lsn }
 }

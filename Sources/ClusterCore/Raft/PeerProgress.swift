@@ -9,7 +9,7 @@ public enum ReplicationState: String, Sendable, Hashable, Codable {
 }
 
 /// What a leader knows of another member.
-public struct PeerProgress: Sendable, Hashable {
+public struct PeerProgress: Sendable {
     public let peer: NodeNumber
     /// Whether it counts for a majority.
     public internal(set) var votes: Bool
@@ -26,6 +26,8 @@ public struct PeerProgress: Sendable, Hashable {
 
     /// When the newest heartbeat that it answered was *sent*: what it last confirmed may be that old.
     var confirmed: Instant
+    /// The same, without the credit that a new leader gives: nil until it has answered.
+    var answeredBeat: Instant?
     /// Its own clock when it sent its newest answer to a heartbeat. By now it shows more.
     var clock: Instant?
     /// As its last heartbeat reply said; `next` beyond it, unmoved for a heartbeat, means that something was lost.
@@ -40,6 +42,7 @@ public struct PeerProgress: Sendable, Hashable {
     var repeatsProbe = false
     /// Ask whether what was sent has arrived.
     var checksArrival = false
+    var standby = StandbyProgress()
 
     init(peer: NodeNumber, votes: Bool, next: LSN, now: Instant) {
         self.peer = peer
@@ -48,7 +51,7 @@ public struct PeerProgress: Sendable, Hashable {
         confirmed = now
     }
 
-    func tellsCommit(_ committed: LSN) -> Bool { owesCommit && commitTold < committed }
+    func tellsCommit(_ committed: LSN) -> Bool { owesCommit && !standby.isFed && commitTold < committed }
 
     mutating func probe(from next: LSN) {
         state = .probe

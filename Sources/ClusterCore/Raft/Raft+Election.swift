@@ -62,7 +62,8 @@ extension Raft {
         let peers = others.map {
             PeerProgress(peer: $0.number, votes: $0.role.votes, next: firstEntry.first, now: now)
         }
-        leadership = Leadership(peers: peers, noOp: firstEntry.first, heartbeatDue: now)
+        leadership = Leadership(peers: peers, noOp: firstEntry.first, since: now, heartbeatDue: now)
+        renewSiteLease()
         changeRole(to: .leader, reason: reason, &effects)
         setLeader(node, &effects)
         effects.append = firstEntry
@@ -150,7 +151,10 @@ extension Raft {
         let request = VoteRequest(
             round: election.round, isPreVote: election.isPreVote, last: log.end,
             overridesLeader: election.overridesLeader)
-        for member in membership.members where member.role.votes && !election.granted.contains(member.number) {
+        // With an arbiter, the question also tells the other sites that this one is not lost.
+        let asksAll = election.isPreVote && membership.arbiter != nil
+        for member in membership.members where member.number != node {
+            guard asksAll || (member.role.votes && !election.granted.contains(member.number)) else { continue }
             effects.send(.voteRequest(request), to: member.number)
         }
     }
@@ -184,6 +188,7 @@ extension Raft {
     ) {
         guard membership[peer] != nil else { return }
         if reply.term > term { return adopt(reply.term, from: peer, leader: nil, now, &effects) }
+        if reply.round.beginsEra { return receive(takeover: reply, from: peer, now, &effects) }
         guard let election, election.round == reply.round, election.isPreVote == reply.isPreVote else { return }
         if let refusal = reply.refusal {
             self.election?.refusals[peer] = refusal
@@ -191,8 +196,8 @@ extension Raft {
             self.election?.granted.append(peer)
             self.election?.refusals[peer] = nil
             if reply.overtakesLease, election.kind != .transfer { self.election?.overtakesLease = true }
-            countVotes(now, &effects)
         }
+        countVotes(now, &effects)
     }
 
     private mutating func countVotes(_ now: Instant, _ effects: inout RaftEffects) {
@@ -200,6 +205,8 @@ extension Raft {
         let votes = membership.members.count { $0.role.votes && election.granted.contains($0.number) }
         guard votes >= membership.quorum else { return }
         if election.isPreVote {
+            // A site that is cut off from all others could confirm nothing.
+            guard blocksTakeover({ election.granted.contains($0) || election.refusals[$0] != nil }) else { return }
             askForVotes(election.kind, isPreVote: false, after: election, now, &effects)
         } else {
             becomeLeader(election, now, &effects)
@@ -211,6 +218,7 @@ extension Raft {
     mutating func receive(
         _ request: VoteRequest, from peer: NodeNumber, _ now: Instant, _ effects: inout RaftEffects
     ) {
+        if membership[peer]?.role == .voter, request.round.era == term.era { takeover.candidateHeardAt = now }
         let refusal: VoteRefusal?
         let overtakesLease = role == .leader || follower.mayTrustLeader(now, timing)
         if request.isPreVote {
@@ -294,7 +302,9 @@ extension Raft {
     public var leadingTerm: Term? { role == .leader ? term : nil }
 
     /// Whether this node may tell clients that their writes are committed: it leads, and no leader before it is still trusted.
-    public func mayConfirm(_ now: Instant) -> Bool { leadership.map { now >= $0.confirmsFrom } ?? false }
+    public func mayConfirm(_ now: Instant) -> Bool {
+        leadership.map { now >= $0.confirmsFrom && now < $0.siteLeaseUntil } ?? false
+    }
 }
 
 /// A vote, or a pre-vote, in progress.

@@ -22,14 +22,18 @@ extension Raft {
         guard isWellFormed(append) else {
             return effects.note(.malformed(from: peer, "its batches do not follow each other"))
         }
-        guard accept(leader: peer, of: append.term, now, &effects) else {
+        if append.isPassedOn {
+            guard accept(passedOn: append, from: peer, now) else { return }
+        } else if accept(leader: peer, of: append.term, now, &effects) {
+            if !append.batches.isEmpty { follower.standby.isFed = false }
+        } else {
             if append.term < term { replyAccepted(to: peer, &effects) }
             return
         }
         guard divergedAt == nil else { return }
         if let lsn = contradiction(append) {
             divergedAt = lsn
-            return effects.note(.diverged(at: lsn, leader: peer))
+            return effects.note(.diverged(at: lsn, leader: leader ?? peer))
         }
         guard append.prev.lsn <= committed || log.contains(append.prev) else {
             return reject(append, from: peer, &effects)
@@ -38,7 +42,7 @@ extension Raft {
         follower.leaderCommit = max(follower.leaderCommit, append.commit)
         advanceFollowerCommit(&effects)
         // What was written now is answered when it is durable.
-        if !stored { replyAccepted(to: peer, &effects) }
+        if !stored, !append.isPassedOn { replyAccepted(to: peer, &effects) }
     }
 
     /// Whether a message of that term comes from the present term's leader; enters the term if it is later.
@@ -119,7 +123,10 @@ extension Raft {
 
     private mutating func advanceFollowerCommit(_ effects: inout RaftEffects) {
         let known = min(follower.leaderCommit, durableMatch)
-        if known > committed { setCommitted(known, &effects) }
+        if known > committed {
+            setCommitted(known, &effects)
+            for neighbour in follower.standby.neighbours { effects.pump.append(neighbour.peer) }
+        }
         if follower.settlesAt == nil, log.term(at: committed) == term, follower.leaderCommit >= committed {
             follower.settlesAt = follower.leaderCommit
         }
@@ -139,7 +146,8 @@ extension Raft {
     mutating func reportDurable(_ effects: inout RaftEffects) {
         guard role == .follower, let leader else { return }
         advanceFollowerCommit(&effects)
-        replyAccepted(to: leader, &effects)
+        // Of what a neighbour has passed on, the answers to heartbeats say enough.
+        if !follower.standby.isFed { replyAccepted(to: leader, &effects) }
     }
 
     /// To a leader of an earlier term, it says that the term is over.
@@ -162,9 +170,10 @@ struct FollowerState: Sendable {
     /// Until when the leader is known to be the only one, as it said itself.
     var trustedUntil = Instant.zero
     /// When a leader of any term was last heard of.
-    private var lastLeader: Instant?
+    private(set) var lastLeader: Instant?
     /// Its process has ended, and nothing was heard of it since.
     var leaderIsGone = false
+    var standby = StandbyState()
 
     init(matched: LSN, heard: Instant) {
         self.matched = matched
@@ -176,6 +185,7 @@ struct FollowerState: Sendable {
         self.matched = matched
         leaderCommit = .zero
         settlesAt = nil
+        standby = StandbyState()
         forgetLeader()
     }
 

@@ -24,12 +24,18 @@ extension Raft {
     /// Heartbeats, unanswered probes, check-quorum and the end of a transfer.
     mutating func tickLeader(_ now: Instant, _ effects: inout RaftEffects) {
         if !quorumReachable(now) { return becomeFollower(reason: .quorumLost, now, &effects) }
+        if let leadership, now >= leadership.siteLeaseUntil,
+            now.nanoseconds(since: leadership.since) > timing.electionMin
+        {
+            return becomeFollower(reason: .siteCutOff, now, &effects)
+        }
         expireTransfer(now, &effects)
         pushCommit(now, &effects)
         guard let due = leadership?.heartbeatDue, now >= due else { return }
         leadership?.heartbeatDue = now.advanced(byNanoseconds: timing.heartbeat)
         let lease = min(leaderKnownUntil?.nanoseconds(since: now) ?? 0, timing.lease)
         for index in peers.indices { beat(index, lease: lease, now, &effects) }
+        nameFeeders(now, &effects)
         if isCaretaker { handOver(now, &effects) }
         askTransferTarget(&effects)
     }
@@ -70,15 +76,16 @@ extension Raft {
     /// The caller attaches the batches that follow `prev`, if it may, as many as its link has room for (none will do), sends
     /// it and says so with ``sent(_:to:through:)``. Then it asks again.
     public func nextAppend(to peer: NodeNumber) -> AppendRequest? {
-        guard let progress = progress(of: peer) else { return nil }
+        guard let progress = progress(of: peer) else { return nextAppend(toNeighbour: peer) }
+        let needsEntries = progress.next <= log.last && !progress.standby.isFed
         let mayCarryEntries: Bool
         switch progress.state {
         case .needsProvision: return nil
         case .probe:
             if progress.isProbing { return nil }
-            mayCarryEntries = !progress.repeatsProbe && progress.next <= log.last
+            mayCarryEntries = !progress.repeatsProbe && needsEntries
         case .replicate:
-            mayCarryEntries = progress.next <= log.last
+            mayCarryEntries = needsEntries
             guard mayCarryEntries || progress.checksArrival || progress.tellsCommit(committed) else { return nil }
         }
         let prev = progress.next.previous
@@ -94,6 +101,7 @@ extension Raft {
     /// nonetheless does no harm.
     @discardableResult
     public mutating func sent(_ request: AppendRequest, to peer: NodeNumber, through: LSN) -> Bool {
+        if request.passesOnThrough != nil { return sent(request, toNeighbour: peer, through: through) }
         guard request.term == term, let index = index(of: peer), let progress = leadership?.peers[index],
             progress.next.previous == request.prev.lsn, through >= request.prev.lsn, through <= log.last
         else { return false }
@@ -143,6 +151,8 @@ extension Raft {
         guard let index = answering(peer, term: reply.term, now, &effects), let progress = leadership?.peers[index]
         else { return }
         leadership?.peers[index].confirmed = max(progress.confirmed, min(reply.sentAt, now))
+        leadership?.peers[index].answeredBeat = max(progress.answeredBeat ?? .zero, min(reply.sentAt, now))
+        renewSiteLease()
         // Appends may be on their way still; but if none arrived since the last heartbeat, they may be lost.
         if progress.state == .replicate, reply.received < progress.next.previous,
             reply.received <= progress.received
@@ -313,6 +323,9 @@ struct Leadership: Sendable {
     let noOp: LSN
     /// No write is confirmed to a client before: the leader of the term before may still be trusted.
     var confirmsFrom = Instant.zero
+    /// And none from then on: another site may take over.
+    var siteLeaseUntil = Instant.zero
+    let since: Instant
     var heartbeatDue: Instant
     /// When idle followers were last told the commit index.
     var commitPushedAt = Instant.zero

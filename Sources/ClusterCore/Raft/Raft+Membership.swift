@@ -30,9 +30,11 @@ extension Raft {
                 old.first { $0.peer == member.number }
                 ?? PeerProgress(peer: member.number, votes: false, next: log.last, now: now)
             peer.votes = member.role.votes
+            if member.role.votes { peer.standby = StandbyProgress() }
             return peer
         }
         leadership?.peers = peers
+        renewSiteLease()
         effects.pump.append(contentsOf: peers.map(\.peer))
     }
 
@@ -53,9 +55,16 @@ extension Raft {
             "only a node that is the sole voter can be the cluster by itself")
         if role != .follower { becomeFollower(reason: .forcedMembership, now, &effects) }
         setHardState(HardState(term: term.nextEra, votedFor: node), &effects)
+        leadAlone(membership, bytes: bytes, reason: .forcedMembership, now, &effects)
+    }
+
+    mutating func leadAlone(
+        _ membership: Membership, bytes: Int, reason: RoleChangeReason, _ now: Instant, _ effects: inout RaftEffects
+    ) {
+        follower.standby = StandbyState()
         let batch = appendOwn(count: 1, bytes: bytes, membership: membership)
         enter(membership, at: batch.first, &effects)
-        lead(firstEntry: batch, reason: .forcedMembership, now, &effects)
+        lead(firstEntry: batch, reason: reason, now, &effects)
     }
 
     // MARK: A copy of the data (Raft, section 7)

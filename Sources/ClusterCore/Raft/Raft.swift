@@ -34,6 +34,7 @@ public struct Raft: Sendable {
     var follower: FollowerState
     var election: Election?
     var leadership: Leadership?
+    var takeover = Takeover()
 
     /// - Parameters:
     ///   - hardState: As persisted. The log's last term counts when it is later, as after provisioning.
@@ -81,9 +82,9 @@ public struct Raft: Sendable {
     public var peers: [PeerProgress] { leadership?.peers ?? [] }
     public func progress(of peer: NodeNumber) -> PeerProgress? { leadership?.peers.first { $0.peer == peer } }
 
-    /// Whether this leader's first entry is committed, and with it everything before it (Raft, section 8).
     /// The LSN of the first entry of the term that this node leads; nil when it does not lead.
     public var termStart: LSN? { leadership?.noOp }
+    /// Whether this leader's first entry is committed, and with it everything before it (Raft, section 8).
     public var noOpCommitted: Bool { leadership.map { committed >= $0.noOp } ?? false }
     /// Whether this node leads only to hand over its log: it is a witness, or its database cannot serve (any more). It may hold
     /// committed entries that no other live voter has, and then only it can be elected. As soon as some voter that can
@@ -126,7 +127,10 @@ public struct Raft: Sendable {
         switch role {
         case .leader: tickLeader(now, &effects)
         case .candidate, .preCandidate: tickElection(now, &effects)
-        case .follower: if now >= electionDeadline { startElection(.timeout, now, &effects) }
+        case .follower:
+            forgetSilentNeighbours(now)
+            if now >= electionDeadline { startElection(.timeout, now, &effects) }
+            tickTakeover(now, &effects)
         }
     }
 
@@ -135,12 +139,15 @@ public struct Raft: Sendable {
     ) {
         guard peer != node else { return effects.note(.malformed(from: peer, "it claims to come from this node")) }
         switch message {
+        case .voteRequest(let request) where request.round.beginsEra:
+            receive(takeover: request, from: peer, now, &effects)
         case .voteRequest(let request): receive(request, from: peer, now, &effects)
         case .voteReply(let reply): receive(reply, from: peer, now, &effects)
         case .append(let append): receive(append, from: peer, now, &effects)
         case .appendReply(let reply): receive(reply, from: peer, now, &effects)
         case .heartbeat(let heartbeat): receive(heartbeat, from: peer, now, &effects)
         case .heartbeatReply(let reply): receive(reply, from: peer, now, &effects)
+        case .standby(let message): receive(message, from: peer, now, &effects)
         case .timeoutNow(let request): receive(request, from: peer, now, &effects)
         }
     }

@@ -40,6 +40,11 @@ struct RaftTiming: Sendable {
     let leaseWait: UInt64
     /// Followers whose leader's process has ended ask for votes within this time.
     let goneSpread: UInt64 = 40_000_000
+    /// A site's feeder is replaced when it is silent for so long, or stores nothing for so long.
+    var feederSilence: UInt64 { 2 * lease }
+    var feederStall: UInt64 { 20 * lease }
+    /// A primary site that is silent for so long counts as lost. Its leader has confirmed nothing for half of that.
+    var siteSilence: UInt64 { max(electionMax, 2 * electionMin) }
 
     init(_ configuration: RaftConfiguration) {
         electionMin = max(configuration.electionTimeoutMin.wholeNanoseconds, 1)

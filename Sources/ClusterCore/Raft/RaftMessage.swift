@@ -10,12 +10,13 @@ public enum RaftMessage: Sendable, Hashable {
     case heartbeat(Heartbeat)
     case heartbeatReply(HeartbeatReply)
     case timeoutNow(TimeoutNow)
+    case standby(StandbyMessage)
 
     /// Whether it goes with the bulk of the log.
     public var isBulk: Bool {
         switch self {
         case .append: true
-        case .voteRequest, .voteReply, .appendReply, .heartbeat, .heartbeatReply, .timeoutNow: false
+        case .voteRequest, .voteReply, .appendReply, .heartbeat, .heartbeatReply, .timeoutNow, .standby: false
         }
     }
 }
@@ -81,8 +82,11 @@ public struct AppendEntries: Sendable, Hashable {
     public var batches: [BatchDescriptor]
     /// The leader's commit index, which may lie beyond what this message carries.
     public var commit: LSN
+    /// It comes from a neighbour at a site that stands by, not from the leader.
+    public var isPassedOn: Bool
 
-    public init(term: Term, prev: LogPosition, batches: [BatchDescriptor], commit: LSN) {
+    public init(term: Term, prev: LogPosition, batches: [BatchDescriptor], commit: LSN, isPassedOn: Bool = false) {
+        self.isPassedOn = isPassedOn
         self.term = term
         self.prev = prev
         self.batches = batches

@@ -35,6 +35,10 @@ public enum RoleChangeReason: Sendable, Hashable {
     case mayNotLead
     /// By ``RaftEvent/forceMembership(_:bytes:)``.
     case forcedMembership
+    /// The primary site is silent, also for the arbiter.
+    case siteLost
+    /// Neither the arbiter nor the other sites answer.
+    case siteCutOff
     /// By ``RaftEvent/provisioned(through:_:asOf:)``.
     case provisioned
 }

@@ -34,6 +34,8 @@ public struct DatabaseObservation: Sendable, Hashable {
     public var semiSync: SemiSync
     /// How often somebody has run START SLAVE since the server started.
     public var channelStarts: UInt64 = 0
+    /// `max_connections` is reached: new clients get error 1040.
+    public var refusesClients = false
 
     /// All that is in the binlog or was applied.
     public var position: GTIDPosition {

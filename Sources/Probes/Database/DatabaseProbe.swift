@@ -4,17 +4,19 @@ import MariaDBClient
 
 /// Asks a MariaDB server how it is. The statements here do not wait while commits wait for their quorum, when much else does.
 public enum DatabaseProbe {
-    /// Four statements, a fraction of a millisecond on a healthy server. Blocks: call it from a runner's thread.
+    /// Five statements, a fraction of a millisecond on a healthy server. Blocks: call it from a runner's thread.
     public static func observe(_ session: SQLSession) throws(SQLError) -> DatabaseObservation {
         let variables = try ServerAnswer(
             session.query(
                 """
                 SELECT @@version AS version, @@server_id AS server_id, @@read_only AS read_only, \
                 @@gtid_slave_pos AS gtid_slave_pos, @@gtid_binlog_pos AS gtid_binlog_pos, \
-                @@gtid_binlog_state AS gtid_binlog_state, @@rpl_semi_sync_master_enabled AS semi_sync_enabled
+                @@gtid_binlog_state AS gtid_binlog_state, @@rpl_semi_sync_master_enabled AS semi_sync_enabled, \
+                @@max_connections AS max_connections
                 """
             ).dictionaries.first ?? [:])
-        let status = try ServerAnswer(status(session, like: "Rpl_semi_sync_master_%", "Com_start_%", "Uptime"))
+        let status = try ServerAnswer(
+            status(session, like: "Rpl_semi_sync_master_%", "Com_start_%", "Uptime", "Threads_connected"))
         let version = try variables.text("version")
         return DatabaseObservation(
             version: ServerVersion(version), versionText: version, serverID: try variables.number("server_id"),
@@ -30,7 +32,8 @@ public enum DatabaseProbe {
                 waitingSessions: status.counter("Rpl_semi_sync_master_wait_sessions"),
                 unacknowledged: status.counter("Rpl_semi_sync_master_no_tx"),
                 acknowledged: status.counter("Rpl_semi_sync_master_yes_tx")),
-            channelStarts: status.counter("Com_start_slave") + status.counter("Com_start_all_slaves"))
+            channelStarts: status.counter("Com_start_slave") + status.counter("Com_start_all_slaves"),
+            refusesClients: status.counter("Threads_connected") >= max(1, variables.counter("max_connections") as Int))
     }
 
     /// The same through a runner, whose deadline bounds it.

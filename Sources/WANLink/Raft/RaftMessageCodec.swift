@@ -34,7 +34,7 @@ public enum RaftMessageCodec {
     public static let batchesMax: UInt32 = 4096
 
     enum Kind: UInt8, CaseIterable {
-        case voteRequest = 1, voteReply, append, appendReply, heartbeat, heartbeatReply, timeoutNow
+        case voteRequest = 1, voteReply, append, appendReply, heartbeat, heartbeatReply, timeoutNow, passedOn, standby
     }
 
     /// What a message said, and the batches that came with it.
@@ -65,7 +65,7 @@ public enum RaftMessageCodec {
             // Only when it is set, so that members of the release before understand nearly every vote.
             if reply.overtakesLease { buffer.writeInteger(UInt8(1)) }
         case .append(let append):
-            writeHead(term: append.term, prev: append.prev, commit: append.commit, batches: 0, to: &buffer)
+            writeHead(of: append, batches: 0, to: &buffer)
         case .appendReply(let reply):
             buffer.writeKind(.appendReply)
             buffer.writeInteger(reply.term.rawValue)
@@ -89,6 +89,16 @@ public enum RaftMessageCodec {
                 UInt8(reply.mayLead ? 1 : 0))
             // Leaders of the release before do not expect it.
             if let clock = reply.clock { buffer.writeInteger(clock.nanoseconds) }
+        case .standby(let message):
+            buffer.writeKind(.standby)
+            buffer.writeInteger(message.term.rawValue)
+            switch message.content {
+            case .order(let feeder, let commit):
+                buffer.writeMultipleIntegers(UInt8(0), feeder?.rawValue ?? 0, commit.rawValue)
+            case .answer(let isFed): buffer.writeMultipleIntegers(UInt8(1), UInt8(isFed ? 1 : 0))
+            case .fetch(let after, let restarts):
+                buffer.writeMultipleIntegers(UInt8(2), after.rawValue, UInt8(restarts ? 1 : 0))
+            }
         case .timeoutNow(let request):
             buffer.writeKind(.timeoutNow)
             buffer.writeInteger(request.term.rawValue)
@@ -98,9 +108,7 @@ public enum RaftMessageCodec {
 
     /// An append with its batches, in parts that are sent one after the other without being copied together.
     public static func encodeAppend(_ request: AppendRequest, batches: [ByteBuffer]) -> [ByteBuffer] {
-        encodeAppend(
-            AppendEntries(term: request.term, prev: request.prev, batches: [], commit: request.commit),
-            batches: batches.map { [$0] })
+        encodeAppend(request.head, batches: batches.map { [$0] })
     }
 
     /// The same from a message's head alone; a batch may be in several parts.
@@ -108,8 +116,7 @@ public enum RaftMessageCodec {
         var head = ByteBuffer()
         head.reserveCapacity(64)
         head.writeInteger(version)
-        writeHead(
-            term: request.term, prev: request.prev, commit: request.commit, batches: UInt32(batches.count), to: &head)
+        writeHead(of: request, batches: UInt32(batches.count), to: &head)
         var parts: [ByteBuffer] = []
         parts.reserveCapacity(batches.count * 2 + 1)
         for batch in batches {
@@ -122,13 +129,11 @@ public enum RaftMessageCodec {
         return parts
     }
 
-    private static func writeHead(
-        term: Term, prev: LogPosition, commit: LSN, batches: UInt32, to buffer: inout ByteBuffer
-    ) {
-        buffer.writeKind(.append)
-        buffer.writeInteger(term.rawValue)
-        buffer.write(prev)
-        buffer.writeMultipleIntegers(commit.rawValue, batches)
+    private static func writeHead(of append: AppendEntries, batches: UInt32, to buffer: inout ByteBuffer) {
+        buffer.writeKind(append.isPassedOn ? .passedOn : .append)
+        buffer.writeInteger(append.term.rawValue)
+        buffer.write(append.prev)
+        buffer.writeMultipleIntegers(append.commit.rawValue, batches)
     }
 
     // MARK: Reading
@@ -153,11 +158,11 @@ public enum RaftMessageCodec {
                     term: try buffer.term(), round: try buffer.term(), isPreVote: try buffer.flag("isPreVote"),
                     refusal: try buffer.refusal(),
                     overtakesLease: try buffer.lastFlag("overtakesLease")))
-        case .append:
+        case .append, .passedOn:
             message = .append(
                 AppendEntries(
-                    term: try buffer.term(), prev: try buffer.position(), batches: [], commit: try buffer.lsn("commit"))
-            )
+                    term: try buffer.term(), prev: try buffer.position(), batches: [], commit: try buffer.lsn("commit"),
+                    isPassedOn: kind == .passedOn))
             batches = try buffer.batches()
         case .appendReply: message = .appendReply(AppendReply(term: try buffer.term(), verdict: try buffer.verdict()))
         case .heartbeat:
@@ -171,6 +176,7 @@ public enum RaftMessageCodec {
                     term: try buffer.term(), sentAt: try buffer.instant("sentAt"), durable: try buffer.lsn("durable"),
                     received: try buffer.lsn("received"), mayLead: try buffer.flag("mayLead"),
                     clock: try buffer.lastInstant("clock")))
+        case .standby: message = .standby(StandbyMessage(term: try buffer.term(), try buffer.standby()))
         case .timeoutNow: message = .timeoutNow(TimeoutNow(term: try buffer.term()))
         }
         guard buffer.readableBytes == 0 else { throw .trailingBytes(buffer.readableBytes) }
@@ -253,5 +259,18 @@ extension ByteBuffer {
             batches.append(batch)
         }
         return batches
+    }
+
+    fileprivate mutating func standby() throws(RaftMessageError) -> StandbyMessage.Content {
+        let value = try byte("standby")
+        switch value {
+        case 0:
+            guard let feeder = readInteger(as: UInt16.self) else { throw .truncated(reading: "feeder") }
+            guard feeder <= NodeNumber.range.upperBound else { throw .outOfRange(field: "feeder", UInt64(feeder)) }
+            return .order(feeder: feeder == 0 ? nil : NodeNumber(feeder), commit: try lsn("commit"))
+        case 1: return .answer(isFed: try flag("isFed"))
+        case 2: return .fetch(after: try lsn("after"), restarts: try flag("restarts"))
+        default: throw .unknownValue(field: "standby", value)
+        }
     }
 }

@@ -80,4 +80,18 @@ import Testing
         let summary = ClusterStatus(leaderID: "db1", term: Term(1), members: members, bridge: true).summary
         #expect(summary.hasPrefix("No writes: applications cannot write at site s1, the primary site."))
     }
+
+    @Test func aSiteSaysHowFarItIsBehindAndWhoDecides() {
+        var members = [("east", Role.voter), ("west", .learner), ("west", .learner), ("cloud", .witness)].enumerated()
+            .map {
+                MemberStatus(
+                    Member(id: "db\($0)", number: NodeNumber(UInt16($0 + 1)), role: $1.1, site: $1.0, address: ""),
+                    state: .active, appliedLSN: LSN($0 == 0 ? 9 : 5))
+            }
+        var sites: String? { ClusterStatus(leaderID: "db0", term: Term(1), members: members, arbiter: "db3").sites }
+        members[1].lagSeconds = 0.2
+        #expect(sites == "east is primary. west is 0.2 s behind and can take over, by itself.")
+        members[3].state = .offline
+        #expect(sites == "east is primary. west is 0.2 s behind and can take over.")
+    }
 }

@@ -17,6 +17,11 @@ struct TestCluster {
     var cutOff: Set<NodeNumber> = []
     /// Messages that are lost whoever sends them.
     var isLost: (RaftMessage) -> Bool = { _ in false }
+    /// For how many milliseconds a message from one node to another travels; nil: it is lost.
+    var line: (UInt16, UInt16) -> UInt64? = { _, _ in 0 }
+    /// By sender and receiver.
+    var batchesSent: [NodeNumber: [NodeNumber: Int]] = [:]
+    private var delayed: [(due: Instant, to: NodeNumber, event: RaftEvent)] = []
     private var inFlight: [(from: NodeNumber, to: NodeNumber, message: RaftMessage)] = []
 
     init(_ rafts: [Raft]) {
@@ -38,6 +43,14 @@ struct TestCluster {
     func batches(of number: UInt16) -> [BatchDescriptor] { nodes[node(number)]!.batches }
     mutating func forgetNotices() { for number in nodes.keys { nodes[number]?.notices.removeAll() } }
     mutating func add(_ raft: Raft) { nodes[raft.node] = Node(raft: raft, batches: TestCluster.batches(of: raft.log)) }
+    /// It keeps what is on its disk.
+    mutating func restart(_ number: UInt16) {
+        let old = self[number]
+        nodes[old.node]?.raft = Raft(
+            configuration: configuration(number), hardState: old.hardState, log: old.log,
+            memberships: old.membershipRecords, committed: old.committed, now: now)
+    }
+
     mutating func holdDisk(of number: UInt16, _ held: Bool) {
         nodes[node(number)]?.isDiskHeld = held
         if !held { syncDisk(of: node(number)) }
@@ -71,6 +84,9 @@ struct TestCluster {
     mutating func pass(_ milliseconds: UInt64) {
         for _ in 0..<(milliseconds / 10) {
             now = Instant(nanoseconds: now.nanoseconds + 10_000_000)
+            let due = delayed.filter { $0.due <= now }
+            delayed.removeAll { [now] in $0.due <= now }
+            for message in due { apply(message.event, at: message.to) }
             for number in nodes.keys.sorted() { apply(.tick, at: number) }
             settle()
         }
@@ -90,7 +106,9 @@ struct TestCluster {
             delivered += 1
             precondition(delivered < 10_000, "the messages never end")
             guard nodes[to] != nil, !cutOff.contains(from), !cutOff.contains(to), !isLost(message) else { continue }
-            apply(.message(from: from, message), at: to)
+            guard let delay = line(from.rawValue, to.rawValue) else { continue }
+            let event = RaftEvent.message(from: from, message)
+            if delay == 0 { apply(event, at: to) } else { delayed.append((now + .milliseconds(delay), to, event)) }
         }
     }
 
@@ -119,8 +137,11 @@ struct TestCluster {
     private mutating func pump(_ number: NodeNumber, to peer: NodeNumber) {
         while let request = nodes[number]?.raft.nextAppend(to: peer) {
             let rest = nodes[number]!.batches.drop { $0.last <= request.prev.lsn }
-            let batches = request.mayCarryEntries ? Array(rest.prefix(3)) : []
-            inFlight.append((number, peer, request.message(carrying: batches)))
+            let batches = rest.prefix(3).filter { request.mayCarry($0.last) }
+            var append = request.head
+            append.batches = batches
+            inFlight.append((number, peer, .append(append)))
+            batchesSent[number, default: [:]][peer, default: 0] += batches.count
             nodes[number]!.raft.sent(request, to: peer, through: batches.last?.last ?? request.prev.lsn)
         }
     }

@@ -19,6 +19,7 @@ struct WANBenchmark: ParsableCommand {
     @Option(name: .customLong("backlog-mb"), help: "MiB of binlog to be received.") var backlogMB = 500
     @Option(help: "Seconds at 500 transactions/s; 0: not measured.") var steadySeconds = 20
     @Option(help: "Voters at home.") var home = 1
+    @Option(help: "Learners at the far site.") var far = 1
     @Option(help: "A line for [link] of the agents' configuration, as 'streams = 4'; may be repeated.") var link:
         [String] = []
     @Flag(
@@ -55,7 +56,8 @@ struct WANBenchmark: ParsableCommand {
         for workload in plan.workloads {
             progress("\(workload): starting the cluster and a learner for each line")
             let sites = try WANSites(
-                workload: workload, lines: plan.lines, homeVoters: home, link: link, tls: !plainText, seed: seed)
+                workload: workload, lines: plan.lines, homeVoters: home, farHosts: far, link: link, tls: !plainText,
+                seed: seed)
             defer { sites.remove() }
             if steady > 0, workload != .bulk, workload != .incompressible {
                 for line in plan.lines {

@@ -14,38 +14,37 @@ protocol WANFollower: AnyObject {
     func end()
 }
 
-/// A learner's agent and its managed server.
-final class WANLearner: WANFollower {
-    private let node: LabNode
+/// The learners of one site, with their managed servers. The slowest one counts.
+final class WANLearners: WANFollower {
+    private let nodes: [LabNode]
     private let leader: LabNode
-    private var session: SQLSession?
+    private var sessions: [SQLSession] = []
     private var wanted: UInt64?
 
-    init(node: LabNode, leader: LabNode) {
-        self.node = node
+    init(nodes: [LabNode], leader: LabNode) {
+        self.nodes = nodes
         self.leader = leader
     }
 
-    func begin() throws { try node.start(.again) }
+    func begin() throws { for node in nodes { try node.start(.again) } }
 
     /// The sequence is the end of what was written, so it is there when the leader's whole log is.
     func hasReceived(_ sequence: UInt64) throws -> Bool {
         let last = try wanted ?? leader.status().log.committedLsn
         wanted = last
-        return try node.status().log.durableLsn >= last
+        return try nodes.allSatisfy { try $0.status().log.durableLsn >= last }
     }
 
     func hasApplied(_ sequence: UInt64) throws -> Bool { try appliedSequence() >= sequence }
 
     func appliedSequence() throws -> UInt64 {
-        let session = try session ?? node.administrator()
-        self.session = session
-        return try ReplicatedLoad.sequence(session)
+        if sessions.isEmpty { sessions = try nodes.map { try $0.administrator() } }
+        return try sessions.map { try ReplicatedLoad.sequence($0) }.min() ?? 0
     }
 
     func end() {
-        session = nil
-        node.endAgent(SIGTERM)
+        sessions = []
+        for node in nodes { node.endAgent(SIGTERM) }
     }
 }
 

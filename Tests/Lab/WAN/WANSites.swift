@@ -10,23 +10,29 @@ final class WANSites {
     let wan: PacketWAN
     let cluster: LabCluster
     let leader: LabNode
-    private let learners: [WANLine: LabNode]
+    private let learners: [WANLine: [LabNode]]
     /// A native replica that is stopped where the backlog begins; each run takes a copy.
     private let model: NativeServer
     private var copies = 0
     private(set) var backlog = (bytes: 0, transactions: 0)
 
-    init(workload: ReplicatedLoad, lines: [WANLine], homeVoters: Int, link: [String], tls: Bool, seed: UInt64) throws {
+    init(
+        workload: ReplicatedLoad, lines: [WANLine], homeVoters: Int, farHosts: Int, link: [String], tls: Bool,
+        seed: UInt64
+    ) throws {
         self.workload = workload
         wan = try PacketWAN(.ideal, seed: seed)
         let cluster = try LabCluster(name: "bench-wan", settings: link.isEmpty ? [:] : ["link": link], tls: tls)
         self.cluster = cluster
         do {
             for _ in 1...homeVoters { try cluster.addNode(host: wan.address(.home), prefix: wan.prefix(.home)) }
-            var learners: [WANLine: LabNode] = [:]
+            var learners: [WANLine: [LabNode]] = [:]
             for line in lines where learners[line] == nil {
-                learners[line] = try cluster.addNode(
-                    host: wan.address(.away), prefix: wan.prefix(.away), more: ["node": ["role = \"learner\""]])
+                learners[line] = try (1...farHosts).map { [wan] _ in
+                    try cluster.addNode(
+                        host: wan.address(.away), prefix: wan.prefix(.away),
+                        more: ["node": ["role = \"learner\"", "site = \"away\""]])
+                }
             }
             self.learners = learners
             try cluster.start(cluster.nodes.count)
@@ -74,9 +80,9 @@ final class WANSites {
         try model.session().query("START SLAVE")
         try Self.waitUntilApplied(model, leader)
         model.stop()
-        for learner in learners.values where !learner.agentIsRunning { try learner.start(.again) }
+        for learner in learners.values.joined() where !learner.agentIsRunning { try learner.start(.again) }
         try cluster.waitUntilApplied(within: .seconds(600))
-        for learner in learners.values { learner.endAgent(SIGTERM) }
+        for learner in learners.values.joined() { learner.endAgent(SIGTERM) }
     }
 
     /// Written while nobody away listens.
@@ -92,8 +98,8 @@ final class WANSites {
     private func makeFollower(_ contender: WANContender, _ line: WANLine) throws -> any WANFollower {
         switch contender.kind {
         case .wolfscale:
-            guard let learner = learners[line] else { throw LabError("no learner for \(line)") }
-            return WANLearner(node: learner, leader: leader)
+            guard let nodes = learners[line] else { throw LabError("no learner for \(line)") }
+            return WANLearners(nodes: nodes, leader: leader)
         case .native, .nativeCompressed:
             copies += 1
             let copy = try NativeServer(
@@ -160,6 +166,6 @@ final class WANSites {
 
     private func agentPeakMB(_ contender: WANContender, _ line: WANLine) -> Double? {
         guard contender.kind == .wolfscale else { return nil }
-        return ([learners[line]] + cluster.nodes).compactMap { $0?.agentPID }.map(ProcessUsage.peakResidentMB).max()
+        return cluster.nodes.compactMap(\.agentPID).map(ProcessUsage.peakResidentMB).max()
     }
 }

@@ -68,6 +68,7 @@ extension Simulation.Counts {
         caretakers += other.caretakers
         failedDisks += other.failedDisks
         lostDisks += other.lostDisks
+        passedOn += other.passedOn
         waits += other.waits
     }
 }

@@ -15,6 +15,12 @@ extension Simulation {
 
     func receive(_ message: RaftMessage, _ batches: [Batch], from peer: NodeNumber, at index: Int) throws {
         let node = nodes[index]
+        if case .append(let append) = message, append.isPassedOn, let last = batches.last {
+            counts.passedOn += batches.count
+            guard last.last <= ledger.committedEnd.lsn else {
+                throw Violation("\(peer) passes on \(last.last), uncommitted")
+            }
+        }
         trace?.note(time, index, "from \(peer): \(message) \(batches.map(\.last))")
         guard
             let output = try node.replica?.receive(message, batches: batches, from: peer, now: node.clock.local(time))
@@ -196,7 +202,7 @@ extension Simulation {
             let batches = try read(index) {
                 try replica.entries.read(from: request.prev.lsn.next, bytesMax: scenario.batchesPerAppend * 100)
             }
-            guard let batches else { return }
+            guard let batches = batches.map(request.carried) else { return }
             if replica.sent(request, batches, to: peer) {
                 send(.append(request.head), batches: batches, from: index, to: peer)
             }
@@ -212,8 +218,4 @@ extension Simulation {
             return nil
         }
     }
-}
-
-extension AppendRequest {
-    var head: AppendEntries { AppendEntries(term: term, prev: prev, batches: [], commit: commit) }
 }

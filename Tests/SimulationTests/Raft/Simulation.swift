@@ -48,6 +48,8 @@ final class Simulation {
         var caretakers = 0
         var failedDisks = 0
         var lostDisks = 0
+        /// Batches that came from a neighbour.
+        var passedOn = 0
         /// Leaders that had to wait until the one before was trusted no more.
         var waits = 0
     }

@@ -13,8 +13,9 @@ public final class BridgeLab: @unchecked Sendable {
     /// The way between the sites, each way one: what A dials to reach B, and B to reach A. Nil without a WAN.
     public private(set) var lines: [TCPRelay] = []
 
-    public var agents: [LabNode] { [agentA, agentB] + (witness.map { [$0] } ?? []) }
-    public var clusters: [GaleraCluster] { [a, b] }
+    public var agents: [LabNode] { [agentA, agentB] + moreSites.map(\.agent) + (witness.map { [$0] } ?? []) }
+    public var clusters: [GaleraCluster] { [a, b] + moreSites.map(\.cluster) }
+    private var moreSites: [(agent: LabNode, cluster: GaleraCluster)] = []
 
     /// - Parameters:
     ///   - settings: for the agents' configuration, section → lines.
@@ -98,6 +99,18 @@ public final class BridgeLab: @unchecked Sendable {
         }
     }
 
+    /// An empty cluster of one node joins, and follows.
+    public func addSite(_ name: String) throws -> (agent: LabNode, cluster: GaleraCluster) {
+        let cluster = try GaleraCluster(name: name, number: clusters.count + 1, folder: folder, nodes: 1)
+        let agent = try LabNode(id: "agent-" + name, folder: folder + "/agent-" + name)
+        moreSites.append((agent, cluster))
+        try cluster.start()
+        try configure(agent, "learner", cluster, [:])
+        try agent.start(.join(joinAddress))
+        try waitUntil(agent, is: "replica")
+        return (agent, cluster)
+    }
+
     public var joinAddress: String { lines.first.map { "127.0.0.1:\($0.port)" } ?? agentA.address }
 
     public func waitUntil(_ agent: LabNode, is state: String, within limit: Duration = .seconds(120)) throws {
@@ -111,7 +124,8 @@ public final class BridgeLab: @unchecked Sendable {
 
     /// The agent whose site takes writes, and its cluster.
     public func primary() throws -> (agent: LabNode, cluster: GaleraCluster) {
-        for (agent, cluster) in [(agentA, a), (agentB, b)] where agent.agentIsRunning {
+        for (agent, cluster) in [(agentA, a), (agentB, b)] + moreSites.map({ ($0.agent, $0.cluster) })
+        where agent.agentIsRunning {
             if let status = try? agent.status(timeout: 3), status.raft.state == "leader", status.database.writable {
                 return (agent, cluster)
             }

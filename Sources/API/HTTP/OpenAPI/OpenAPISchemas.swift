@@ -190,11 +190,11 @@ enum OpenAPISchemas {
             "match_lsn":{"type":["integer","null"]},"applied_lsn":{"type":["integer","null"]},
             "last_contact_ms":{"type":["integer","null"]},
             "condition":{"type":"object","properties":{"since":{"type":"string"},"reason":{"type":"string"},
-            "action":{"type":["string","null"]},"advice":{"type":["string","null"]}}},
+            "action":{"type":["string","null"]},"advice":{"type":["string","null"]},"full":{"type":"boolean"}}},
             "rebuild":{"type":"object","properties":{"phase":{"type":"string"},"donor":{"type":"string"},
             "bytes_copied":{"type":"integer"},"bytes_total":{"type":"integer"},"bytes_per_s":{"type":"integer"},
             "seconds_left":{"type":["number","null"]},"failure":{"type":"string"}}},
-            "copied_at":{"type":"string"},
+            "copied_at":{"type":"string"},"lag_s":{"type":"number"},
             "software":{"type":"object","properties":{"agent":{"type":"string"},"mode":{"type":"string"},
             "mariadb":{"type":"string"},"installed":{"type":"string"},"tables":{"type":"string"}}}}}
             """

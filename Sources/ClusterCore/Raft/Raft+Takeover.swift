@@ -1,0 +1,175 @@
+/// A site that stands by takes over by itself when the primary one is lost, if the membership names an *arbiter*: a witness at a
+/// third place.
+///
+/// - A leader confirms writes only while the arbiter, or half the hosts of every site, have lately answered its heartbeats.
+/// - A member that stands by needs the votes of the arbiter and of most hosts of its own site. They give them only when they have
+///   heard of no leader for longer than that, and enter a new era of terms with them.
+///
+/// These two groups always have a member in common, so two sites never confirm writes at once. What had not reached the site is
+/// missing, as after ``RaftEvent/forceMembership(_:bytes:)``.
+extension Raft {
+    /// A site that lacks writes which are older than this waits for a person.
+    public static let takeoverLagMax = Duration.seconds(60)
+
+    // MARK: The primary site
+
+    /// Whether no site can take over without one of these members, or this one.
+    public func blocksTakeover(_ isAmong: (NodeNumber) -> Bool) -> Bool {
+        guard let arbiter = membership.arbiter, arbiter != node, !isAmong(arbiter) else { return true }
+        return membership.members.allSatisfy { member in
+            let hosts = membership.hosts(at: member.site)
+            return 2 * hosts.count { $0.number == node || isAmong($0.number) } >= hosts.count
+        }
+    }
+
+    /// After each answer to a heartbeat, and each change of the membership.
+    mutating func renewSiteLease() {
+        var until = Instant(nanoseconds: .max)
+        if !blocksTakeover({ _ in false }) {
+            let sent = peers.compactMap(\.answeredBeat).sorted(by: >).first { time in
+                blocksTakeover { progress(of: $0)?.answeredBeat.map { $0 >= time } ?? false }
+            }
+            until = sent?.advanced(byNanoseconds: timing.electionMin) ?? .zero
+        }
+        leadership?.siteLeaseUntil = until
+    }
+
+    // MARK: Asking
+
+    /// Of a member that stands by: it has all that the leader had committed when its word of that moment arrived.
+    public var completeAsOf: Instant? { ownRole == .learner ? takeover.completeAsOf : nil }
+
+    /// The leader has committed that much by now.
+    mutating func noteLeaderCommit(_ commit: LSN, _ now: Instant) {
+        follower.leaderCommit = max(follower.leaderCommit, commit)
+        if let goal = takeover.goal, follower.matched >= goal.lsn {
+            (takeover.completeAsOf, takeover.goal) = (goal.at, nil)
+        }
+        if follower.matched >= commit {
+            (takeover.completeAsOf, takeover.goal) = (now, nil)
+        } else if takeover.goal.map({ $0.lsn > commit }) ?? true {
+            takeover.goal = (commit, now)
+        }
+    }
+
+    /// Those whose votes count; nil while this node may not take over.
+    private func electorate(_ now: Instant) -> (arbiter: NodeNumber, hosts: [NodeNumber])? {
+        guard let arbiter = membership.arbiter, electsItself, divergedAt == nil, !hearsPrimarySite(now),
+            let complete = takeover.completeAsOf, now.duration(since: complete) < Self.takeoverLagMax,
+            let site = membership[node]?.site, membership.standbySites.contains(site)
+        else { return nil }
+        let hosts = membership.hosts(at: site).map(\.number)
+        // A single host would be the only one to confirm writes.
+        return hosts.count > 1 && hosts.contains(node) ? (arbiter, hosts) : nil
+    }
+
+    /// A host that asks for votes is alive, and may have writes that no other site has.
+    private func hearsPrimarySite(_ now: Instant) -> Bool {
+        let heard = max(follower.lastLeader ?? .zero, takeover.candidateHeardAt)
+        return role == .leader || now.nanoseconds(since: heard) < timing.siteSilence
+    }
+
+    mutating func tickTakeover(_ now: Instant, _ effects: inout RaftEffects) {
+        guard let (arbiter, hosts) = electorate(now) else { return takeover.ballot = nil }
+        if let ballot = takeover.ballot, ballot.round == (ballot.isPreVote ? term.nextEra : term), now < ballot.endsAt {
+            // Each neighbour gets some time to say that it has more of the log.
+            let isComplete = !ballot.isPreVote || now >= ballot.askAgainAt || hosts.allSatisfy(ballot.granted.contains)
+            if isComplete, ballot.granted.contains(arbiter),
+                2 * hosts.count(where: ballot.granted.contains) > hosts.count
+            {
+                guard ballot.isPreVote else { return takeOver(now, &effects) }
+                setHardState(HardState(term: ballot.round, votedFor: node), &effects)
+                becomeFollower(reason: .siteLost, now, &effects)
+                follower.newTerm(matched: sharedWithEveryLeader)
+                beginBallot(round: term, isPreVote: false, now)
+            }
+        } else {
+            guard now >= takeover.restsUntil else { return }
+            beginBallot(round: term.nextEra, isPreVote: true, now)
+        }
+        guard let ballot = takeover.ballot, now >= ballot.askAgainAt else { return }
+        takeover.ballot?.askAgainAt = now.advanced(byNanoseconds: timing.heartbeat)
+        let request = VoteRequest(
+            round: ballot.round, isPreVote: ballot.isPreVote, last: log.end, overridesLeader: false)
+        for voter in hosts + [arbiter] where !ballot.granted.contains(voter) {
+            effects.send(.voteRequest(request), to: voter)
+        }
+    }
+
+    private mutating func beginBallot(round: Term, isPreVote: Bool, _ now: Instant) {
+        takeover.ballot = Takeover.Ballot(
+            round: round, isPreVote: isPreVote, granted: [node], askAgainAt: now,
+            endsAt: now.advanced(byNanoseconds: timing.electionMin + random.below(timing.electionMin)))
+    }
+
+    mutating func receive(
+        takeover reply: VoteReply, from peer: NodeNumber, _ now: Instant, _ effects: inout RaftEffects
+    ) {
+        guard let ballot = takeover.ballot, ballot.round == reply.round, ballot.isPreVote == reply.isPreVote else {
+            return
+        }
+        if reply.refusal == .logIsBehind, ballot.isPreVote { return yieldTakeover(now) }
+        guard reply.refusal == nil else { return }
+        takeover.ballot?.granted.insert(peer)
+        tickTakeover(now, &effects)
+    }
+
+    private mutating func yieldTakeover(_ now: Instant) {
+        takeover.ballot = nil
+        takeover.restsUntil = now.advanced(byNanoseconds: timing.electionMin)
+    }
+
+    private mutating func takeOver(_ now: Instant, _ effects: inout RaftEffects) {
+        takeover = Takeover()
+        let membership = membership.recovered(by: node, site: membership[node]?.site)
+        leadAlone(membership, bytes: 0, reason: .siteLost, now, &effects)
+    }
+
+    // MARK: Voting
+
+    mutating func receive(
+        takeover request: VoteRequest, from peer: NodeNumber, _ now: Instant, _ effects: inout RaftEffects
+    ) {
+        let refusal = takeoverRefusal(request, from: peer, now)
+        if refusal == nil, !request.isPreVote {
+            if request.round > term { adopt(request.round, from: peer, leader: nil, now, &effects) }
+            setHardState(HardState(term: term, votedFor: peer), &effects)
+            yieldTakeover(now)
+        } else if refusal == nil, takeover.ballot?.isPreVote != false, request.last != log.end || peer < node {
+            // All hosts of a site miss the leader at the same moment. Of equals, the first one goes ahead.
+            yieldTakeover(now)
+        }
+        let reply = VoteReply(term: term, round: request.round, isPreVote: request.isPreVote, refusal: refusal)
+        effects.send(.voteReply(reply), to: peer)
+    }
+
+    private func takeoverRefusal(_ request: VoteRequest, from peer: NodeNumber, _ now: Instant) -> VoteRefusal? {
+        guard membership.arbiter != nil, !hearsPrimarySite(now) else { return .leaderIsAlive }
+        if request.round < term || (request.isPreVote && request.round == term) { return .termIsOver }
+        if request.round == term, let votedFor, votedFor != peer { return .votedForAnother }
+        // The arbiter may well have more of the log than a site that only follows.
+        let hasEnough =
+            membership.arbiter == node
+            ? request.last.term.era >= log.lastTerm.era : request.last.isUpToDate(with: log.end)
+        return hasEnough ? nil : .logIsBehind
+    }
+}
+
+/// What a node needs to know for the day when the primary site is lost.
+struct Takeover: Sendable {
+    struct Ballot: Sendable {
+        let round: Term
+        let isPreVote: Bool
+        var granted: Set<NodeNumber>
+        var askAgainAt: Instant
+        let endsAt: Instant
+    }
+
+    /// This node has all that was committed then. Nil after a start, so a site that is merely the first to boot does not take over.
+    var completeAsOf: Instant?
+    /// The next such moment, as soon as the log reaches that far.
+    var goal: (lsn: LSN, at: Instant)?
+    var candidateHeardAt = Instant.zero
+    var ballot: Ballot?
+    var restsUntil = Instant.zero
+}
