@@ -1,5 +1,6 @@
 import Foundation
 import LabSupport
+import MariaDBClient
 import Testing
 
 extension LabTests {
@@ -14,6 +15,26 @@ extension LabTests {
                     ("sqlalchemy, pymysql", "sqlalchemy_orm.py"), ("django, MySQLdb", "django_orm.py"),
                 ] { try framework(follower, imports, script) }
                 try cluster.requireEqual()
+            }
+        }
+
+        /// From 11.4 on, the client checks the certificate by the password, unless it calls 127.0.0.1.
+        @Test func eachKindOfPasswordVouchesForTheCertificate() throws {
+            try LabTests.withCluster("passwords", nodes: 0, settings: LabCluster.patientProxied) { cluster in
+                let node = try cluster.addNode(host: "127.0.0.2")
+                try cluster.start(1)
+                let server = try node.administrator()
+                for plugin in ["ed25519", "parsec"] {
+                    do throws(SQLError) { try server.query("INSTALL SONAME 'auth_\(plugin)'") } catch {
+                        guard plugin == "parsec", error.errno == 1126 else { throw error }
+                        return print("passed over: this MariaDB has no parsec")
+                    }
+                    try server.query("CREATE USER \(plugin) IDENTIFIED VIA \(plugin) USING PASSWORD('secret')")
+                    let login = ["-h\(node.host)", "-P\(node.proxyPort)", "-u\(plugin)", "-psecret", "--ssl"]
+                    #expect(
+                        try Lab.run("mariadb", ["--no-defaults"] + login + ["-e", "status"]).output.contains(
+                            "Cipher in use"))
+                }
             }
         }
 

@@ -95,6 +95,20 @@ extension ProxyAccount {
             host: host, user: user, methods: methods.map(Self.method),
             isLocked: privileges.isLocked ?? false,
             transport: Self.transport(privileges.transport ?? 0))
+        passwordKey = methods.lazy.compactMap(Self.key).first
+    }
+
+    /// `ed25519` writes `KEY`, and `parsec` writes `P0:SALT:KEY`, where the digit says how often it hashes. Base64, without padding.
+    private static func key(_ method: Privileges.Method) -> [UInt8]? {
+        func bytes(_ text: Substring) -> [UInt8] {
+            Array(Data(base64Encoded: String(text) + String(repeating: "=", count: -text.count & 3)) ?? Data())
+        }
+        let parts = (method.authentication ?? "").split(separator: ":")
+        if method.plugin == "ed25519", parts.count == 1 { return bytes(parts[0]) }
+        guard method.plugin == "parsec", parts.count == 3, let rounds = UInt8(parts[0].dropFirst(), radix: 36) else {
+            return nil
+        }
+        return [UInt8(ascii: "P"), rounds] + bytes(parts[1]) + bytes(parts[2])
     }
 
     private static func transport(_ type: Int) -> Transport {

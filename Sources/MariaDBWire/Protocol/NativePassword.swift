@@ -42,9 +42,11 @@ package enum NativePassword {
     /// it knows the password and has sent this certificate. It comes as the message in the OK of the login.
     ///
     /// - Parameter certificate: the SHA-256 of its DER form.
-    package static func proof(passwordDigest: [UInt8], salt: [UInt8], certificate: [UInt8]) -> String {
-        "\u{1}" + hexadecimal(Digest.sha256(sha1(passwordDigest), salt, certificate))
+    package static func proof(stored: [UInt8], salt: [UInt8], certificate: [UInt8]) -> String {
+        "\u{1}" + hexadecimal(Digest.sha256(stored, salt, certificate))
     }
+
+    package static func stored(passwordDigest: [UInt8]) -> [UInt8] { sha1(passwordDigest) }
 
     /// As the server stores it, and its function `PASSWORD` gives it.
     package static func stored(_ password: String) -> String { "*" + hexadecimal(sha1(sha1(Array(password.utf8)))) }

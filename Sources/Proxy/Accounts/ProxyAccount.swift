@@ -7,6 +7,8 @@ public struct ProxyAccount: Sendable, Equatable {
     public var methods: [Method]
     public var isLocked: Bool
     public var transport: Transport
+    /// What the server keeps of a password for `ed25519` or `parsec`. Clients trust the certificate of whoever knows it.
+    public var passwordKey: [UInt8]?
 
     /// What `REQUIRE` says of the connection.
     public enum Transport: Sendable, Equatable {

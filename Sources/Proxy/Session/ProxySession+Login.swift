@@ -218,14 +218,22 @@ extension ProxySession {
         stopWaiting()
         worker.learned(version: backend.serverVersion)
         var welcome = okPayload
-        if isEncrypted, case .digest(let digest) = secret {
+        if isEncrypted, let stored = storedPassword {
             welcome.writeLengthEncodedString(
                 NativePassword.proof(
-                    passwordDigest: digest, salt: salt, certificate: worker.configuration.certificateDigest))
+                    stored: stored, salt: salt, certificate: worker.configuration.certificateDigest))
         }
         answer(welcome, sequence: sequence)
         if input.readableBytes == 0 { input = ByteBuffer() } else { input.discardReadBytes() }
         if hello?.capabilities.contains(.compress) == true, compression == nil { compress() } else { pump() }
+    }
+
+    private var storedPassword: [UInt8]? {
+        switch secret {
+        case .digest(let digest): NativePassword.stored(passwordDigest: digest)
+        case .relayed: account(from: clientAddress)?.passwordKey
+        case .empty: nil
+        }
     }
 
     // MARK: Compression

@@ -25,7 +25,7 @@ import Testing
     /// The formula gave what MariaDB 11.8.9 sent for its own certificate. This value is computed with Python's hashlib.
     @Test func proofOfCertificate() {
         #expect(
-            NativePassword.proof(passwordDigest: salt, salt: salt, certificate: salt)
+            NativePassword.proof(stored: NativePassword.stored(passwordDigest: salt), salt: salt, certificate: salt)
                 == "\u{1}009925BF42E2AB9E5DEA0C81557DBC6EC41E27C88EF99DAE2E9EF7A29CE66E6D")
     }
 
