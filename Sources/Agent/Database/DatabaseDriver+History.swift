@@ -51,7 +51,7 @@ extension DatabaseDriver {
         return true
     }
 
-    private func compareWithLog() async throws -> HistoryComparison {
+    func compareWithLog() async throws -> HistoryComparison {
         let seen = try await requireControl().observe()
         comparedState = GTIDState(seen.binlogState.gtids + seen.slavePosition.gtids)
         let log = consensus.log

@@ -6,7 +6,7 @@ import ReplicatedLog
 
 /// Says of this node's database why it does not do its job, what the agent is doing about it, and what a person can do.
 extension ServedDatabase {
-    var state: ServingState { driver.state }
+    var state: ServingState { earlyStart.isCatchingUp && driver.state == .replica ? .recovering : driver.state }
     var lagSeconds: Double? { consensus.raft.committed <= appliedLSN ? 0 : driver.monitor?.channel?.lagSeconds }
     var orphans: OrphanExport? { driver.orphans }
     var comparison: (any RowComparison)? { verification }
@@ -66,6 +66,11 @@ extension ServedDatabase {
                         reason:
                             "writes wait for a lock on the whole server, from FLUSH TABLES WITH READ LOCK or a backup",
                         advice: "find that session by SHOW PROCESSLIST there, and KILL it")
+                }
+                if earlyStart.isCatchingUp {
+                    return MemberProblem(
+                        reason: "the database lacks what was written while this node was away",
+                        action: "fetching and applying it")
                 }
                 guard driver.standsStill else { return nil }
                 return MemberProblem(

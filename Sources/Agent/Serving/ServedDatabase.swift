@@ -15,6 +15,7 @@ import WANLink
 final class ServedDatabase: Served, Leadable, NodePart {
     let context: NodeContext
     let driver: DatabaseDriver
+    let earlyStart: EarlyStart
     let rebuild: Rebuild
     let copies: CopyServer
     /// Nil without a destination.
@@ -43,6 +44,7 @@ final class ServedDatabase: Served, Leadable, NodePart {
         self.relay = relay
         self.flow = flow
         self.story = story
+        earlyStart = EarlyStart(driver)
         rebuild = Rebuild(context, driver)
         copies = CopyServer(context, driver)
         backups = Backups(context, driver, copies, rota)
@@ -72,6 +74,7 @@ final class ServedDatabase: Served, Leadable, NodePart {
         if let lsn = consensus.raft.divergedAt {
             driver.handle(.logDiverged(reason: "the cluster went on without this node, from entry \(lsn) on"))
         }
+        earlyStart.run()
         rebuild.runIfNeeded()
         verification.run()
         importing.run()
@@ -85,6 +88,7 @@ final class ServedDatabase: Served, Leadable, NodePart {
         defer {
             completingPromotion?.cancel()
             rebuild.asking?.cancel()
+            earlyStart.stop()
             installed.stop()
             copies.cancel("the donor is stopping")
             backups?.stop()
@@ -204,7 +208,8 @@ final class ServedDatabase: Served, Leadable, NodePart {
     var writableAddress: BackendAddress? { isPrimary ? local : nil }
 
     var readableAddress: (address: BackendAddress, secondsBehind: Int)? {
-        driver.role.state == .replica ? (local, Int(driver.monitor?.channel?.secondsBehind ?? 0)) : nil
+        guard driver.role.state == .replica, !earlyStart.isCatchingUp else { return nil }
+        return (local, Int(driver.monitor?.channel?.secondsBehind ?? 0))
     }
 
     private var local: BackendAddress {

@@ -36,6 +36,8 @@ public enum DatabaseEvent: Sendable, Hashable {
     case deviated(reason: String)
     /// The log that it follows is not the cluster's any more: others went on without this node.
     case logDiverged(reason: String)
+    /// All that it holds is in the committed log, although more of that is still to come.
+    case foundInLog
     /// Its data is to be replaced by a copy of another member's.
     case rebuild(reason: String)
     /// The server is to be ended in order and started again, as for another release of MariaDB.

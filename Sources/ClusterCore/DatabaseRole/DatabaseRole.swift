@@ -47,6 +47,7 @@ public struct DatabaseRole: Sendable, Hashable {
         case .guaranteeBroken(let reason): note(.guaranteeBroken, reason, &effects)
         case .deviated(let reason): deviated(reason, &effects)
         case .logDiverged(let reason): logDiverged(reason, &effects)
+        case .foundInLog: if state == .recovering, underWay == nil { order(.inspect, &effects) }
         case .rebuild(let reason): rebuild(reason, &effects)
         case .restart(let reason): restart(reason, &effects)
         case .stepDown(let target): stepDown(target, &effects)

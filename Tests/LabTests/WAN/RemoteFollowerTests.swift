@@ -124,6 +124,28 @@ extension LabTests {
             }
         }
 
+        @Test func aBacklogIsAppliedWhileItArrives() throws {
+            try Self.withSite(.wan(roundTrip: .milliseconds(20), megabits: 1), voters: 1) { site in
+                try site.cluster.waitUntilApplied()
+                site.learner.endAgent(SIGTERM)
+                let leader = try site.cluster.leader()
+                let client = try leader.client()
+                // More than a minute on this line.
+                for id in 1...100 {
+                    try client.query("INSERT INTO t SELECT \(id * 100) + seq, RANDOM_BYTES(1000) FROM seq_1_to_100")
+                }
+                try site.learner.start(.again)
+                try Lab.eventually("the first rows are there") {
+                    try site.learner.client().query("SELECT COUNT(*) > 0 FROM t").scalar == "1"
+                }
+                #expect(try site.learner.status().log.lastLsn < leader.status().log.lastLsn)
+                #expect(try site.learner.http("GET", "/health").status == 503)
+                site.wan.set(.ideal)
+                try site.cluster.waitUntilComplete()
+                try site.cluster.requireEqual()
+            }
+        }
+
         @Test func aLearnerWhosePositionIsGoneGetsACopy() throws {
             let small = ["wal": ["max_size_mb = 64", "segment_size_mb = 8"]]
             // So thin that the copy is not over before somebody looks at it.
