@@ -89,6 +89,16 @@ extension LabTests {
                 try lab.waitUntilTakesOverByItself("east")
                 witness.endAgent(SIGTERM)
                 #expect(try cluster.requireEqual()["last"] == nil)
+
+                // Without the witness and the other site, west cannot know that nobody has taken over.
+                lab.burn("east")
+                try Lab.eventually("west stops") {
+                    try lab.hosts("west").allSatisfy { try $0.status().raft.state != "leader" }
+                }
+                _ = try Lab.eventually("a person lets it go on") {
+                    try cluster.command(cluster.nodes[3], ["recover", "--site", "west", "--yes"])
+                }
+                try lab.requireVoters(at: "west")
             }
         }
     }

@@ -64,6 +64,9 @@ extension ClusterStatus {
         if let full = members.first(where: { $0.condition?.full == true }) {
             return "Degraded: \(full.id) refuses new clients."
         }
+        if let arbiter, members.contains(where: isAtLostSite) {
+            return "Degraded: without the other site, writes need the witness \(arbiter)."
+        }
         let hosts = spare == 1 ? "host" : "hosts"
         if working == members.count {
             // One or two voters.
@@ -71,6 +74,11 @@ extension ClusterStatus {
             return "Healthy: the cluster can lose \(spare) \(hosts)."
         }
         return "Degraded: the cluster \(spare == 0 ? "cannot lose another host" : "can lose \(spare) more \(hosts)")."
+    }
+
+    private func isAtLostSite(_ member: MemberStatus) -> Bool {
+        let hosts = members.filter { $0.site == member.site && $0.role.hasDatabase }
+        return hosts.count > 1 && 2 * hosts.count { $0.state == .offline } > hosts.count
     }
 
     private var spareHosts: Int {

@@ -18,7 +18,7 @@ extension Raft {
         guard let arbiter = membership.arbiter, arbiter != node, !isAmong(arbiter) else { return true }
         return membership.members.allSatisfy { member in
             let hosts = membership.hosts(at: member.site)
-            return 2 * hosts.count { $0.number == node || isAmong($0.number) } >= hosts.count
+            return hosts.count == 1 || 2 * hosts.count { $0.number == node || isAmong($0.number) } >= hosts.count
         }
     }
 
@@ -55,6 +55,7 @@ extension Raft {
     /// Those whose votes count; nil while this node may not take over.
     private func electorate(_ now: Instant) -> (arbiter: NodeNumber, hosts: [NodeNumber])? {
         guard let arbiter = membership.arbiter, electsItself, divergedAt == nil, !hearsPrimarySite(now),
+            membershipRecords.allSatisfy({ $0.membership.arbiter == arbiter }),
             let complete = takeover.completeAsOf, now.duration(since: complete) < Self.takeoverLagMax,
             let site = membership[node]?.site, membership.standbySites.contains(site)
         else { return nil }

@@ -93,5 +93,8 @@ import Testing
         #expect(sites == "east is primary. west is 0.2 s behind and can take over, by itself.")
         members[3].state = .offline
         #expect(sites == "east is primary. west is 0.2 s behind and can take over.")
+        (members[1].state, members[2].state, members[3].state) = (.offline, .offline, .active)
+        let summary = ClusterStatus(leaderID: "db0", term: Term(1), members: members, arbiter: "db3").summary
+        #expect(summary.hasPrefix("Degraded: without the other site, writes need the witness db3."))
     }
 }
