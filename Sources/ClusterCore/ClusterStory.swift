@@ -47,17 +47,20 @@ public struct ClusterStory: Sendable, Hashable, Codable {
             let last = last(of: [.lost, .back], about: contact.member)
             let isLost = contact.silence > Self.silenceMax
             guard isLost != (last?.kind == .lost) else { continue }
+            // A line that stood before the last one would be told again and again.
+            let earliest = last.map { $0.atMs + 1 } ?? .min
             if isLost {
                 let reason = contact.reason.map { " (\($0))" } ?? ""
                 new.append(
                     Line(
-                        atMs: nowMs - contact.silence.wholeMilliseconds, kind: .lost, member: contact.member,
+                        atMs: max(nowMs - contact.silence.wholeMilliseconds, earliest), kind: .lost,
+                        member: contact.member,
                         text: "\(contact.member) stopped answering\(reason)"))
             } else if let last {
                 let away = Duration.milliseconds(nowMs - last.atMs).inWords
                 new.append(
                     Line(
-                        atMs: nowMs, kind: .back, member: contact.member,
+                        atMs: max(nowMs, earliest), kind: .back, member: contact.member,
                         text: "\(contact.member) answers again, after \(away)"))
             }
         }
@@ -104,7 +107,8 @@ public struct ClusterStory: Sendable, Hashable, Codable {
                 }
             } ?? ""
         let pause = waited.map { "; writes waited \($0.inWords)" } ?? ""
-        return add([Line(atMs: nowMs, kind: .leads, member: leader, text: "\(leader) leads\(cause)\(pause)")])
+        return look(at: [Contact(member: leader, silence: .zero, reason: nil)], nowMs: nowMs)
+            + add([Line(atMs: nowMs, kind: .leads, member: leader, text: "\(leader) leads\(cause)\(pause)")])
     }
 
     /// - Returns: what was not known here.

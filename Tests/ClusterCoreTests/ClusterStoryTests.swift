@@ -35,7 +35,7 @@ import Testing
         #expect(second.add(first.lines).isEmpty)
         #expect(second.look(at: [contact(60)], nowMs: 67_000).isEmpty)
         for second in 1...60 {
-            _ = first.leads("db\(second)", after: nil, .lostMember, waited: nil, nowMs: Int64(second) * 20_000)
+            _ = first.leads("host\(second)", after: nil, .lostMember, waited: nil, nowMs: Int64(second) * 20_000)
         }
         #expect(first.lines.count == ClusterStory.linesMax)
         #expect(first.look(at: [contact(3_600)], nowMs: 3_607_000).isEmpty, "db2 is still known to be lost")
@@ -49,5 +49,14 @@ import Testing
         }
         for _ in 1...2 { _ = story.look(at: "db2", trouble: nil, nowMs: 20_000) }
         #expect(story.lines.map(\.text) == ["db2: its disk is full", "db2 works again, after 10.0 s"])
+    }
+
+    @Test func aMemberThatComesBackAsTheLeaderIsBack() {
+        var story = ClusterStory()
+        _ = story.look(at: [contact(3)], nowMs: 10_000)
+        _ = story.leads("db2", after: "db3", .lostMember, waited: nil, nowMs: 20_000)
+        // By a clock that is late.
+        for second: Int64 in 21...23 { _ = story.look(at: [contact(4)], nowMs: second * 1_000) }
+        #expect(story.lines.map(\.kind) == [.lost, .back, .leads, .lost])
     }
 }

@@ -98,7 +98,7 @@ struct BridgeMoveTests {
             try lab.requireEqual()
             let site = try lab.site(lab.agentA)
             #expect(try lab.nodeInUse(lab.agentA) === other)
-            #expect((site["choice"] as? String)?.contains("binary logs") == true || site["choice"] != nil)
+            #expect(site["choice"] != nil)
         }
     }
 

@@ -172,7 +172,7 @@ final class Backups {
         let reason = "\(error)"
         if status.failure != reason {
             logger.error("cannot make a backup: \(reason). The agent tries again")
-            context.record("backup", reason)
+            context.record("backup", "cannot make a backup: \(reason)")
         }
         status.failure = reason
     }

@@ -38,7 +38,8 @@ final class StoryTeller: NodePart {
 
     /// The leader tells who is gone, and who is back.
     func lookAtMembers(own state: ServingState) {
-        guard consensus.raft.role == .leader else { return troubledSince = [:] }
+        // A leader that has stood still has heard of nobody.
+        guard consensus.raft.quorumReachable(Consensus.now) else { return troubledSince = [:] }
         let now = Consensus.now
         saw(state, of: identity.number, at: now)
         let contacts = context.others.compactMap { member in
@@ -53,6 +54,10 @@ final class StoryTeller: NodePart {
             guard let report = context.report(of: member.number) else { continue }
             let since = troubledSince[member.number] ?? now
             troubledSince[member.number] = report.condition == nil ? nil : since
+            // An ordinary start is no trouble.
+            let isStarting =
+                [.starting, .recovering].contains(report.database) && now.duration(since: since) < .seconds(30)
+            if isStarting { continue }
             let trouble = report.condition.map { (String($0.reason.prefix(300)), now.duration(since: since)) }
             tell(story.look(at: member.id, trouble: trouble, nowMs: nowMs))
         }

@@ -201,8 +201,9 @@ extension Node {
         return MemberCondition(
             since: Date(timeIntervalSinceNow: -Double(contactMS ?? 0) / 1_000).formatted(.iso8601),
             reason: "its agent does not answer\(reason)", action: nil,
-            advice:
-                "run `systemctl status wolfscale` there if its host is up; remove the member if the host is lost for good"
+            advice: reason.contains("certificate")
+                ? "run `wolfscale cert show` there; /usr/share/doc/wolfscale/docs/secure.md says how it gets a new certificate"
+                : "run `systemctl status wolfscale` there if its host is up; remove the member if the host is lost for good"
         )
     }
 

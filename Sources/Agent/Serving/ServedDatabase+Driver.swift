@@ -26,7 +26,7 @@ extension ServedDatabase: DatabaseDriverDelegate {
         case .started, .adopted, .following, .promoted, .drained, .repairing, .rebuilding, .rebuilt, .restarting:
             logger.notice("\(note.text)")
         }
-        context.record("database.\(note.kind.rawValue)", note.reason)
+        context.record("database.\(note.kind.rawValue)", note.text)
         switch note.kind {
         case .promoted:
             story.leads()

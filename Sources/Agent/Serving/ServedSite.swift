@@ -164,7 +164,7 @@ extension ServedSite: BridgeDriverDelegate {
             logger.warning("\(note.text)")
         case .capturing, .following, .promoted, .drained: logger.notice("\(note.text)")
         }
-        context.record("site.\(note.kind.rawValue)", note.reason)
+        context.record("site.\(note.kind.rawValue)", note.text)
         switch note.kind {
         case .promoted, .drained, .following: context.sendReport()
         case .drainFailed, .diverged, .needsCopy, .applierStopped, .captureLost, .channelLost, .fenced, .noEndpoint,
