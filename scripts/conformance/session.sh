@@ -32,7 +32,7 @@ prepare_cluster() {
         ln -s "$folder/tmp" "$folder/std_data" "$dir/$name"
     done
     cp -r "$installed/std_data" "$folder/std_data"
-    wait_for "the accounts are known everywhere" 30 same_position
+    wait_for "the accounts are known everywhere" 30 same_position "${nodes[@]}"
     while IFS=$'\t' read -r name value; do original[$name]=$value; done < <(root_at "$leader" -e "$settings")
     write_client_options
     read_environment
@@ -147,7 +147,7 @@ note_trouble() {
     local node line
     for node in "${nodes[@]}"; do
         while read -r -u "${logs[$node]}" line; do
-            if [[ $line =~ \ (warning|error|critical)\  && ! $line =~ (tables outside InnoDB|line to member) ]]; then
+            if [[ $line =~ \ (warning|error|critical)\  && ! $line =~ (tables outside InnoDB|control line to) ]]; then
                 echo "$1 $node $line" >>"$results/trouble"
             fi
         done
@@ -159,7 +159,7 @@ check_members() {
     local node
     echo
     wait_for "all members are active" 300 all_active
-    wait_for "all have applied the same transactions" 300 same_position
+    wait_for "all have applied the same transactions" 300 same_position "${nodes[@]}"
     for node in "${nodes[@]}"; do
         { root_at "$node" -e "
             SELECT Host, User, Priv FROM mysql.global_priv WHERE User NOT IN ('wolfscale_agent') ORDER BY 1, 2;
