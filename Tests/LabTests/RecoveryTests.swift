@@ -16,11 +16,13 @@ extension LabTests {
                 try cluster.leader().client().query("CREATE TABLE t (id INT PRIMARY KEY)")
                 try cluster.leader().client().query("INSERT INTO t VALUES (1)")
                 try cluster.waitUntilApplied()
-                try Lab.eventually("it is refused, since a majority answers") {
-                    let refusal = try cluster.command(learner, ["recover", "--lost", "node-1", "--yes"], expecting: 1)
-                    guard refusal.contains("majority") else { throw LabError(refusal) }
-                    return true
+                // Also in the first moment, in which the learner has not heard the others yet.
+                learner.endAgent(SIGKILL)
+                try learner.start(.again)
+                let refusal = try Lab.eventually("the learner answers", every: .milliseconds(1)) {
+                    try learner.http("POST", "/cluster/recover", body: #"{"dry_run": true}"#)
                 }
+                #expect(String(decoding: refusal.body, as: UTF8.self).contains("majority"))
 
                 // The learner is cut off, and misses a confirmed write. Then the others are gone.
                 learner.endAgent(SIGKILL)

@@ -166,7 +166,7 @@ struct NodeAdministration: ClusterAdministration {
     }
 
     func reloadSite(_ request: SiteReloadRequest) async throws(AdministrationError) -> SiteReloadStatus {
-        try site().reloadSite(request)
+        try await site().reloadSite(request)
     }
 
     func siteReload() async throws(AdministrationError) -> SiteReloadStatus { try site().reload.status }

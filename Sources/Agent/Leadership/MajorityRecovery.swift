@@ -14,6 +14,7 @@ final class MajorityRecovery: NodePart {
     init(_ context: NodeContext) { self.context = context }
 
     func recover(_ request: RecoveryRequest) async throws(AdministrationError) -> RecoveryPlan {
+        await context.awaitFirstReports()
         if let site = request.site {
             guard site == configuration.node.site else {
                 throw .refused(

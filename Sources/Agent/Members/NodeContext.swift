@@ -32,6 +32,8 @@ final class NodeContext {
     /// Tells the proxy that another database may take writes or reads now.
     var onChange: (@NodeLoop () -> Void)?
     var isStopping = false
+    /// When the links began to deliver what other members say.
+    var listeningSince = ContinuousClock.now
 
     init(configuration: Configuration, identity: Identity, store: StateStore, consensus: Consensus, logger: Logger) {
         self.configuration = configuration
@@ -97,6 +99,15 @@ final class NodeContext {
 
     func recentReport(of peer: NodeNumber) -> PeerReport? {
         reports[peer]?.recent(Consensus.now)
+    }
+
+    /// A node that has just started has heard nobody yet. Call this before a command takes silence for absence.
+    func awaitFirstReports() async {
+        while ContinuousClock.now - listeningSince < ReceivedReport.lifetime,
+            others.contains(where: { lastHeard[$0.number] == nil })
+        {
+            do { try await Task.sleep(for: .milliseconds(20)) } catch { return }
+        }
     }
 
     /// This node and those that it has heard of lately.

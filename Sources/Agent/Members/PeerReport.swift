@@ -86,8 +86,10 @@ struct ReceivedReport: Sendable {
     var content: PeerReport
     var at: ClusterCore.Instant
 
-    /// Nil when the member has been silent for so long that it may be gone.
+    /// A member that is silent for so long may be gone.
+    static let lifetime = Duration.milliseconds(2_500)
+
     func recent(_ now: ClusterCore.Instant) -> PeerReport? {
-        now.duration(since: at) < .milliseconds(2_500) ? content : nil
+        now.duration(since: at) < Self.lifetime ? content : nil
     }
 }

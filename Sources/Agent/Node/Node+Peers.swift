@@ -25,7 +25,10 @@ extension Node: PeerNetworkDelegate {
     }
 
     nonisolated func peerNetwork(_ network: PeerNetwork, connected peer: NodeNumber) {
-        NodeLoop.assumeIsolated { consensus.connected(peer) }
+        NodeLoop.assumeIsolated {
+            context.sendReport()
+            consensus.connected(peer)
+        }
     }
 
     nonisolated func peerNetwork(_ network: PeerNetwork, disconnected peer: NodeNumber, reason: String) {

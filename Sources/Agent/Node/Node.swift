@@ -83,6 +83,7 @@ final class Node: NodePart {
         }
         credentials.start()
         context.network.setDelegate(self)
+        context.listeningSince = .now
         consensus.start(observer: self, tickEvery: configuration.raftTickInterval)
         relay.committed(through: consensus.raft.committed)
         admitMembers()

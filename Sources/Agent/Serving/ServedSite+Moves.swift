@@ -10,6 +10,7 @@ import ReplicatedLog
 extension ServedSite {
     /// - Returns: nil when the leader has to be asked.
     func moveSite(_ request: SwitchoverRequest) async throws(AdministrationError) -> SwitchoverResult? {
+        await context.awaitFirstReports()
         let leads = consensus.raft.role == .leader
         if !leads, let leader = consensus.raft.leader, context.recentReport(of: leader) != nil { return nil }
         let isForced = request.force == true

@@ -75,7 +75,8 @@ extension ServedSite {
         } catch { throw .refused(reason: "\(error)") }
     }
 
-    func reloadSite(_ request: SiteReloadRequest) throws(AdministrationError) -> SiteReloadStatus {
+    func reloadSite(_ request: SiteReloadRequest) async throws(AdministrationError) -> SiteReloadStatus {
+        await context.awaitFirstReports()
         if reload.status.state == .running { return reload.status }
         if let obstacle = reload.obstacle { throw .refused(reason: obstacle) }
         if request.dryRun == true { return reload.status }
