@@ -80,6 +80,8 @@ package final class ImportJob: Sendable {
         try control.withLock { control in
             if control.isCancelled { throw CancellationError() }
             (control.programs, control.session) = (programs, session)
+            // Somebody may have asked to finish since the record was read.
+            guard !control.wantsFinish else { return }
             (control.wantsFinish, control.skipsComparison) = (state.record.wantsFinish, state.record.skipsComparison)
         }
         progress.update { $0.notes = state.notes }
