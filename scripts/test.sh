@@ -24,8 +24,7 @@ say "style"
 swift format lint --strict --recursive --parallel Package.swift Sources Tests
 scripts/structure.py
 shellcheck -x scripts/*.sh scripts/lib/*.sh topologies/*/*.sh
-# Of Debian's package prometheus, which also starts a server: so it is used where it is, and not installed.
-if command -v promtool >/dev/null; then promtool test rules dashboards/alerts.test.yml; fi
+if need_promtool; then promtool test rules dashboards/alerts.test.yml; else say "skipped: the alerts; no promtool"; fi
 build --build-tests || die "the build failed"
 WOLFSCALE_BINARY="$(bin_path)/wolfscale"
 export WOLFSCALE_BINARY

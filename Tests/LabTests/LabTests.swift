@@ -11,6 +11,7 @@ struct LabTests {
         _ body: (LabCluster) throws -> Void
     ) throws {
         let cluster = try LabCluster(name: name, settings: settings, tls: tls)
+        cluster.commandTimeMax = .seconds(300)
         defer { cluster.remove() }
         do {
             if nodes > 0 { try cluster.start(nodes) }

@@ -96,6 +96,12 @@ public final class Child: Sendable {
         return status ?? 0
     }
 
+    func ends(within limit: Duration) -> Bool {
+        guard end.wait(timeout: .now() + limit / .seconds(1)) == .success else { return false }
+        end.signal()
+        return true
+    }
+
     /// - Returns: its status.
     public func finished() async -> Int32 {
         await withCheckedContinuation { continuation in

@@ -69,11 +69,12 @@ public enum Lab {
 
     /// Runs a program to its end.
     ///
+    /// - Parameter limit: After it, the program is killed, and the error says what it had printed.
     /// - Returns: what it printed on both outputs.
     @discardableResult
     public static func run(
         _ program: String, _ arguments: [String] = [], input: String? = nil, environment: [String: String] = [:],
-        expecting status: Int32? = 0
+        expecting status: Int32? = 0, within limit: Duration? = nil
     ) throws -> (status: Int32, output: String) {
         let folder = try makeFolder("run")
         defer { try? FileManager.default.removeItem(atPath: folder) }
@@ -81,6 +82,7 @@ public enum Lab {
         let process = try Child(
             [program] + arguments, environment: environment, input: input == nil ? nil : folder + "/input",
             output: .file(folder + "/output"))
+        if let limit, !process.ends(within: limit) { process.endGroup() }
         let found = process.wait()
         let text = String(decoding: FileManager.default.contents(atPath: folder + "/output") ?? Data(), as: UTF8.self)
         if let status, found != status {

@@ -6,6 +6,8 @@ import MariaDBClient
 public final class LabCluster: @unchecked Sendable {
     public let folder: String
     public private(set) var nodes: [LabNode] = []
+    /// A command that takes longer fails with what it has printed.
+    public var commandTimeMax: Duration?
     private let settings: [String: [String]]
     private let isSecured: Bool
 
@@ -77,7 +79,7 @@ public final class LabCluster: @unchecked Sendable {
     @discardableResult
     public func command(_ node: LabNode, _ arguments: [String], expecting status: Int32? = 0) throws -> String {
         let command = node.prefix + [node.agent] + arguments + ["--config", node.configuration]
-        return try Lab.run(command[0], Array(command.dropFirst()), expecting: status).output
+        return try Lab.run(command[0], Array(command.dropFirst()), expecting: status, within: commandTimeMax).output
     }
 
     /// A token of the first node's, for one new node.

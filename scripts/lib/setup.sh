@@ -74,13 +74,15 @@ need_connector_c() {
     export WOLFSCALE_CONNECTOR_C=$folder
 }
 
-# Unpacked, since installing it would start a web server.
-need_nginx() {
-    local folder=$root/.build/nginx
+# Unpacks a package into .build, since installing it would start a server.
+need_unpacked() { # package, a program in it
+    local folder=$root/.build/$1
     mkdir -p "$folder"
-    [ -x "$folder/usr/sbin/nginx" ] || (cd "$folder" && apt-get download -qq nginx 2>/dev/null && dpkg-deb -x nginx_*.deb .) || return
-    export WOLFSCALE_NGINX=$folder/usr/sbin/nginx
+    [ -x "$folder/$2" ] || (cd "$folder" && apt-get download -qq "$1" 2>/dev/null && dpkg-deb -x "$1"_*.deb .)
 }
+
+need_nginx() { need_unpacked nginx usr/sbin/nginx && export WOLFSCALE_NGINX=$root/.build/nginx/usr/sbin/nginx; }
+need_promtool() { need_unpacked prometheus usr/bin/promtool && PATH=$PATH:$root/.build/prometheus/usr/bin; }
 
 # A real object store, which Debian does not have. Fails where it cannot be installed.
 need_minio() {

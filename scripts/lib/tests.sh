@@ -21,7 +21,8 @@ run_cluster_test() {
     fi >>"$said"
     pkill -KILL --session "$(cat "$said.session")" || true
     grep -q 'Test run with 0 tests' "$said" && status=1
-    [ $status = 0 ] || echo "$name" >>"$failed"
+    # Once more at the end of the run, where people look.
+    [ $status = 0 ] || printf '%s\n' "$name (exit $status)" "$(grep -m 5 -A 8 -E '✘|Fatal|\*\*\*' "$said" | cut -c1-400)" >>"$failed"
     { flock 9; grep -vE 'Test run|Testing Library Version|Target Platform|Suite .* (started|passed)' "$said"; } 9>>"$failed.lock"
     rm "$said" "$said.session"
 }
