@@ -102,6 +102,33 @@ struct BridgeMoveTests {
         }
     }
 
+    @Test func aClusterThatWasMadeAnewIsLoadedAfterItsWritesAreExported() throws {
+        try BridgeTests.withBridge("bridge-anew", nodes: 1) { lab in
+            try BridgeWorkload.prepare(lab.a)
+            try lab.waitUntilEqualPositions(from: lab.a)
+            try lab.b.nodes[0].administrator().query("SET GLOBAL wsrep_mode = 'REPLICATE_MYISAM'")
+            let checks = try Lab.run(Lab.agent, ["validate", "--config", lab.agentB.configuration], expecting: nil)
+            #expect(checks.output.contains("only one node of the other site"), "\(checks)")
+
+            let before = try lab.b.nodes[0].wsrep("cluster_state_uuid")
+            try lab.b.startAnew()
+            try #require(try lab.b.nodes[0].wsrep("cluster_state_uuid") != before)
+            try lab.b.nodes[0].administrator().query(
+                "INSERT INTO \(LabNode.schema).appends VALUES (1, 'b', 'only here')")
+            let said = try Lab.run(Lab.agent, ["bridge", "reload", "--yes", "--config", lab.agentB.configuration])
+            let folder = try #require(said.output.firstMatch(of: /only this site had are in (\S+)/), "\(said)").1
+            #expect(try String(contentsOfFile: folder + "/orphans.sql", encoding: .utf8).contains("only here"))
+
+            try lab.waitUntil(lab.agentB, is: "replica")
+            try lab.switchOver(to: lab.agentB, at: lab.agentA)
+            try lab.waitUntil(lab.agentB, is: "primary")
+            try lab.b.nodes[0].client().query("INSERT INTO appends VALUES (2, 'b', 'for both')")
+            try lab.waitUntilEqualPositions(from: lab.b)
+            try lab.requireEqual()
+            #expect(try lab.a.nodes[0].client().query("SELECT id FROM appends").rows == [["2"]])
+        }
+    }
+
     @Test func aThirdSiteIsLoadedComparedAndTakesTheWrites() throws {
         try BridgeTests.withBridge("bridge-three", nodes: 1) { lab in
             func write(_ id: Int, at cluster: GaleraCluster) throws {

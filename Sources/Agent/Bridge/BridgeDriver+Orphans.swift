@@ -15,7 +15,7 @@ extension BridgeDriver {
         var common = try await position(through: max(through, consensus.log.first.previous))
         if wasSetBack { common = GTIDPosition(common.gtids.filter { $0.domain != identity?.domain }) }
         let endpoint = site.best(for: need(after: common)) ?? endpoint
-        let seen = try await observe(endpoint, inSync: true)
+        let seen = try await wasSetBack ? look(at: endpoint) : observe(endpoint, inSync: true)
         let domains = domains
         let beyond = seen.binlogState.gtids.filter { domains.contains($0.domain) && !common.covers($0) }
         let files = try await endpoint.control.query("SHOW BINARY LOGS").rows.compactMap { $0.first ?? nil }

@@ -171,7 +171,9 @@ final class BridgeDriver {
         case .close: try await close()
         case .open: try await open()
         case .compare(let id, let lsn): return .compared(try await compare(site[id], through: lsn))
-        case .exportOrphans(let id): orphans = try await exportOrphans(from: site[id])
+        case .exportOrphans(let id):
+            orphans = nil
+            orphans = try await exportOrphans(from: site[id])
         case .clearChannels: try await clearChannels()
         case .startChannel(let id): try await startChannel(site[id])
         case .awaitApplied(let id, let lsn): try await awaitApplied(at: site[id], through: lsn)

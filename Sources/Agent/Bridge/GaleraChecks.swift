@@ -42,6 +42,7 @@ struct GaleraChecks {
                             "\(name): the agent's account may not do all that `wolfscale verify` and `wolfscale bridge reload` need; run "
                                 + "`wolfscale bridge prepare`"))
                 }
+                checks += Self.otherEngines(name, mode: variables["wsrep_mode"] ?? "")
                 if seen.isEmpty { checks += try tables(session) }
                 seen.append((name, variables))
             } catch {
@@ -52,6 +53,15 @@ struct GaleraChecks {
             }
         }
         return checks + between(seen)
+    }
+
+    /// Galera passes on such rows of its own clients only, not those that a replica channel applies.
+    static func otherEngines(_ name: String, mode: String) -> [Check] {
+        guard mode.contains("REPLICATE_MYISAM") || mode.contains("REPLICATE_ARIA") else { return [] }
+        let text =
+            "\(name): with wsrep_mode = \(mode), rows of MyISAM and Aria tables reach only one node of the other site. "
+            + "Change these tables: ALTER TABLE … ENGINE=InnoDB"
+        return [Check("galera", .warning, text)]
     }
 
     static func mayDoEverything(_ session: SQLSession) throws(SQLError) -> Bool {

@@ -14,6 +14,8 @@ struct SiteCluster {
     private let stateID: String
     let domain: UInt32
 
+    /// Whether it is another cluster than the one that the membership knows.
+    var isNew: Bool { bridge.identity.map { $0.stateID != stateID } ?? false }
     var login: SQLConfiguration { bridge.login(to: endpoint) }
     var nodes: [SQLConfiguration] { ([endpoint] + others).map { bridge.login(to: $0) } }
 

@@ -124,12 +124,13 @@ final class SiteReload: NodePart {
         }
         context.record("site.reload", "the data of \(other.id)'s site replaces this site's")
         logger.notice("loading the other site's data", metadata: ["from": "\(other.id)"])
-        try await awaitExport()
+        let exported = try await awaitExport()
         status.step = "closing this site"
         bridge.handle(.reload(reason: "the data of \(other.id)'s site is being loaded"))
         let cluster = try await awaitCluster()
         try await cluster.close()
-        try await keepOrphans()
+        status.step = "looking for writes that only this site has"
+        if let orphans = try await exportOrphans(of: cluster, unless: exported) { status.orphans = orphans.directory }
         try await awaitLeader()
         if context.isLeftBehind || consensus.raft.divergedAt != nil { try await context.beginLogAnew() }
         try await cluster.begin(above: lastOwnSequence(cluster))
@@ -163,7 +164,7 @@ final class SiteReload: NodePart {
     }
 
     /// A site that has diverged knows where its writes part from the log, and exports them by itself.
-    private func awaitExport() async throws {
+    private func awaitExport() async throws -> OrphanExport? {
         let deadline = ContinuousClock.now + .seconds(60)
         while case .diverged = bridge.bridge.state, bridge.orphans == nil,
             ContinuousClock.now < deadline
@@ -171,6 +172,7 @@ final class SiteReload: NodePart {
             status.step = "exporting the writes that only this site has"
             try await Task.sleep(for: .milliseconds(100))
         }
+        return if case .diverged = bridge.bridge.state { bridge.orphans } else { nil }
     }
 
     /// A node that has just started does not know it yet.
@@ -181,18 +183,17 @@ final class SiteReload: NodePart {
         }
     }
 
-    private func keepOrphans() async throws {
-        guard let endpoint = bridge.site.chosen, try await !ReloadMark.isUnfinished(at: endpoint) else {
-            return
+    private func exportOrphans(of cluster: SiteCluster, unless exported: OrphanExport?) async throws -> OrphanExport? {
+        let endpoint = bridge.site.chosen ?? cluster.endpoint
+        guard try await !ReloadMark.isUnfinished(at: endpoint) else { return nil }
+        if cluster.isNew {
+            // It may count from the beginning again, so its GTIDs tell nothing.
+            return try await Self.isEmpty(endpoint) ? nil : bridge.exportOrphans(from: endpoint, wasSetBack: true)
         }
-        status.step = "looking for writes that only this site has"
-        if let orphans = bridge.orphans {
-            status.orphans = orphans.directory
-        } else if try await wasSetBack(endpoint) {
-            status.orphans = try await bridge.exportOrphans(from: endpoint, wasSetBack: true).directory
-        } else if case .orphans = try await bridge.compare(endpoint, through: .zero) {
-            status.orphans = try await bridge.exportOrphans(from: endpoint).directory
-        }
+        if let exported { return exported }
+        if try await wasSetBack(endpoint) { return try await bridge.exportOrphans(from: endpoint, wasSetBack: true) }
+        guard case .orphans = try await bridge.compare(endpoint, through: .zero) else { return nil }
+        return try await bridge.exportOrphans(from: endpoint)
     }
 
     /// Whether the cluster wrote under GTIDs that the log has already.

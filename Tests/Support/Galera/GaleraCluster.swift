@@ -163,6 +163,13 @@ public final class GaleraCluster: @unchecked Sendable {
         try start()
     }
 
+    /// Makes a new cluster, with another UUID, from the files of the only node.
+    public func startAnew() throws {
+        try nodes[0].stop()
+        try FileManager.default.removeItem(atPath: nodes[0].data + "/grastate.dat")
+        try start()
+    }
+
     public var synced: [GaleraNode] { nodes.filter(\.isSynced) }
 
     /// Any node that is in sync, as soon as there is one.
