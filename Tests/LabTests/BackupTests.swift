@@ -138,6 +138,8 @@ extension LabTests {
                     ]) { $1 })
                 try node.start(.bootstrap, environment: credentials)
                 try cluster.waitUntilWritable()
+                let inherited = try Lab.run("cat", ["/proc/\(try #require(node.databasePID))/environ"]).output
+                #expect(!inherited.contains("test-secret"), "the database has the bucket's key")
                 try node.client().query("CREATE TABLE journal (id INT PRIMARY KEY)")
                 try Lab.eventually("the data is stored") {
                     try backup(node)?["last_copy"] is String

@@ -43,8 +43,11 @@ package enum ChildProcess {
             Int16(POSIX_SPAWN_SETPGROUP) | Int16(POSIX_SPAWN_SETSIGMASK) | Int16(POSIX_SPAWN_SETSIGDEF))
         var argv: [UnsafeMutablePointer<CChar>?] = arguments.map { strdup($0) } + [nil]
         // Our settings are none of the child's: there may be secrets among them, and another agent would take them for its own.
+        // Neither are the keys of the backups' bucket.
         var environment: [UnsafeMutablePointer<CChar>?] =
-            ProcessInfo.processInfo.environment.filter { isOwn || !$0.key.hasPrefix("WOLFSCALE_") }
+            ProcessInfo.processInfo.environment.filter {
+                isOwn || !["WOLFSCALE_", "AWS_"].contains(where: $0.key.hasPrefix)
+            }
             .map { strdup("\($0.key)=\($0.value)") } + [nil]
         defer { for text in argv + environment { free(text) } }
         var pid: pid_t = 0
