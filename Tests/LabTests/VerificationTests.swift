@@ -71,7 +71,7 @@ extension LabTests {
                 for statement in [
                     "CREATE ROLE reader", "CREATE USER old IDENTIFIED BY 'x', new IDENTIFIED BY 'x', gone",
                     "GRANT SELECT, INSERT ON shop.* TO old", "GRANT reader TO old", "SET DEFAULT ROLE reader FOR old",
-                    "CREATE TABLE shop.orders (id INT PRIMARY KEY, v INT)",
+                    "CREATE TABLE shop.orders (id INT PRIMARY KEY, v INT)", "CREATE SEQUENCE shop.numbers",
                     "CREATE PROCEDURE shop.p() SELECT 1", "CREATE VIEW shop.v AS SELECT id FROM shop.orders",
                     "CREATE EVENT shop.e ON SCHEDULE EVERY 1 DAY DO DELETE FROM shop.orders WHERE id < 0",
                     "CREATE SERVER fed FOREIGN DATA WRAPPER mysql OPTIONS (HOST 'x', DATABASE 'y')",
@@ -131,6 +131,15 @@ extension LabTests {
                 #expect(table.contains("table shop.orders: column extra"), "\(table)")
                 #expect(table.contains("table shop.orders: column v: 2 int(11) NULL"), "\(table)")
                 try other.query("ALTER TABLE shop.orders ADD v INT, DROP extra")
+
+                for statement in [
+                    "ALTER SEQUENCE shop.numbers INCREMENT 5", "ALTER VIEW shop.v AS SELECT v AS id FROM shop.orders",
+                    "CREATE TRIGGER shop.stray BEFORE INSERT ON shop.orders FOR EACH ROW SET NEW.v = 0",
+                ] { try other.query(statement) }
+                let objects = try cluster.command(cluster.nodes[0], ["verify"], expecting: 1)
+                for text in ["table shop.numbers: sequence: START 1 INCREMENT 5", "view shop.v", "trigger shop.stray"] {
+                    #expect(objects.contains(text), "\(text)\n\(objects)")
+                }
                 workload.stop()
                 try cluster.waitUntilComplete()
             }

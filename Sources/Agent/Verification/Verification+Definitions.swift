@@ -39,8 +39,23 @@ extension Verification {
         /// Whether these are all.
         var isWhole = true
 
-        func allows(_ table: ComparedTable) -> Bool {
-            isWhole && !names.contains("table \(table.description)") && !names.contains("database \(table.schema)")
+        func allows(_ table: ComparedTable) -> Bool { allows(table.name, in: table.schema) }
+
+        func allows(_ table: String, in schema: String) -> Bool {
+            isWhole && !names.contains("table \(schema).\(table)") && !names.contains("database \(schema)")
+        }
+    }
+
+    /// Those that all members have.
+    func compareSequences(
+        in range: TableRange, except differing: DifferingTables, share: Double, _ checks: MemberChecks
+    ) async throws {
+        let names = try await checks.read { session throws(SQLError) in try range.sequences(session) }
+            .filter { differing.allows($0.table, in: $0.schema) }
+        guard !names.isEmpty else { return }
+        do { _ = try await compareDefinitions([.sequences(names)], share: share, checks) } catch let error as SQLError {
+            guard Self.isAboutOneTable(error) else { throw error }
+            skip("some sequences, because somebody changed or locked one meanwhile")
         }
     }
 

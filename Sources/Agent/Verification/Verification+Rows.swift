@@ -14,6 +14,7 @@ extension Verification {
         var batch = Batch()
         for range in try await plan(only, share: share, checks) {
             let differing = try await compareDefinitions([.tables(range)], share: share, checks)
+            try await compareSequences(in: range, except: differing, share: share, checks)
             let tables = try await checks.read { session throws(SQLError) in
                 try ComparedTable.find(in: range, session)
             }
@@ -231,7 +232,7 @@ extension Verification {
     /// The rows of so many parts are listed together.
     private static let partsMax = 10
 
-    private nonisolated static func isAboutOneTable(_ error: SQLError) -> Bool {
+    nonisolated static func isAboutOneTable(_ error: SQLError) -> Bool {
         definitionChanged.contains(error.errno) || error.errno == 1205 || error.errno == 1213
     }
 

@@ -1,3 +1,5 @@
+import MariaDBClient
+
 /// Where the definitions are that ``DefinitionScope`` reads, and how each is called.
 ///
 /// Left out is what each server has for itself: the agent's account, the status of events, and the counters of tables. 10.11 and 11.8
@@ -113,6 +115,16 @@ enum DefinitionFacts {
     ]
 
     // MARK: Tables
+
+    static func sequence(_ name: TableRange.Name) -> Part {
+        (
+            TableRange.literal("table \(name.description): sequence"),
+            """
+            CONCAT_WS(' ', 'START', start_value, 'INCREMENT', increment, 'MINVALUE', minimum_value, \
+            'MAXVALUE', maximum_value, 'CACHE', cache_size, IF(cycle_option, 'CYCLE', NULL))
+            """, SQLSession.quoted(name.schema) + "." + SQLSession.quoted(name.table)
+        )
+    }
 
     static func tables(_ range: TableRange) -> [Part] {
         let name = "'table ', TABLE_SCHEMA, '.', TABLE_NAME"

@@ -9,6 +9,8 @@ package enum DefinitionScope: Sendable, Hashable {
     /// Databases, triggers and foreign keys.
     case databases
     case tables(TableRange)
+    /// How they count, not where they stand. A server that lacks one of them fails at the statement.
+    case sequences([TableRange.Name])
 
     /// Of all servers, but for the agents' accounts.
     package static let all: [DefinitionScope] = [
@@ -20,7 +22,7 @@ package enum DefinitionScope: Sendable, Hashable {
     package var isExact: Bool {
         switch self {
         case .accounts, .routines: true
-        case .databases, .tables: false
+        case .databases, .tables, .sequences: false
         }
     }
 
@@ -65,6 +67,7 @@ package enum DefinitionScope: Sendable, Hashable {
             case .routines: DefinitionFacts.routines
             case .databases: DefinitionFacts.databases
             case .tables(let range): DefinitionFacts.tables(range)
+            case .sequences(let names): names.map(DefinitionFacts.sequence)
             }
         return parts.map { "SELECT \($0.name) AS name, \($0.text) AS text FROM \($0.source)" }
             .joined(separator: " UNION ALL ")

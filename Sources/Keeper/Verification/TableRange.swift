@@ -70,6 +70,15 @@ package struct TableRange: Sendable, Hashable {
         ).rows.compactMap { Name($0) }
     }
 
+    package func sequences(_ session: SQLSession) throws(SQLError) -> [Name] {
+        try session.query(
+            """
+            SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES \
+            WHERE TABLE_TYPE = 'SEQUENCE' AND \(condition())
+            """
+        ).rows.compactMap { Name($0) }
+    }
+
     /// Cuts all tables into ranges of so many.
     /// - Parameter names: Sorted as the server sorts them.
     package static func parts(of names: [Name], size: Int) -> [TableRange] {
