@@ -42,6 +42,32 @@ private let lost = BackendEnd.lost("the server closed the connection")
         #expect(try session.run("START TRANSACTION READ ONLY") == .leader)
     }
 
+    @Test(
+        "A developer can ask why a statement went where it did",
+        arguments: [
+            (["SELECT v FROM kv"], RouteReason.reads), (["INSERT INTO kv VALUES (1)"], .writes),
+            (["SELECT v FROM kv FOR UPDATE"], .needsLeader), (["SET @x = 1", "SELECT v FROM kv"], .sessionState),
+            (["LOCK TABLES kv READ", "SELECT v FROM kv"], .tableLocks), (["SHOW TABLES"], .differs), ([], .nothing),
+        ])
+    func reasons(statements: [String], reason: RouteReason) throws {
+        var session = DrivenSession()
+        for statement in statements { _ = try session.run(statement) }
+        for _ in 1...2 {
+            _ = session.send("show wolfscale route;")
+            #expect(session.machine.current?.text.map { String(buffer: $0).contains(reason.rawValue) } == true)
+            try session.succeed()
+        }
+    }
+
+    @Test("A switchover waits for table locks, so their session is not held back")
+    func locksDuringSwitchover() throws {
+        var session = DrivenSession()
+        #expect(try session.run("LOCK TABLES kv WRITE") == .leader)
+        session.machine.servers.leaderEpoch = nil
+        #expect(try session.run("INSERT INTO kv VALUES (1)") == .leader)
+        #expect(try session.run("UNLOCK TABLES") == .leader)
+    }
+
     /// A driver that sends KILL QUERY after a timeout must not make the server confirm what no other host has.
     @Test("Kills leave a commit alone that waits for its quorum")
     func softKills() {

@@ -124,7 +124,11 @@ extension ProxySession {
             if backend === killing?.connection { killFailed(reason) }
             return
         }
-        if machine[place]?.isReady != true {
+        if case .said(let error, atLogin: true) = reason, error.code == 1045, secret == .relayed {
+            // The database has checked the password itself, and may not know the client's address.
+            worker.counters.loginsRefused += 1
+            _ = worker.shared.wrongLogin(from: clientAddress, logger, "\(error.message), from \(clientAddress)")
+        } else if machine[place]?.isReady != true {
             let metadata: Logger.Metadata = ["at": "\(backend.address)", "reason": "\(reason)"]
             logger.info("cannot log a client in to a database", metadata: metadata)
         }

@@ -21,6 +21,8 @@ struct ClientCommand {
     var isAhead = false
     /// A replica may answer without the session's last writes.
     var acceptsOldRows = false
+    /// It stands for `SHOW WOLFSCALE ROUTE`.
+    var asksRoute = false
     var isSent = false
     /// The database that has it; nil for a KILL, which has a connection of its own.
     var place: Place?
@@ -77,6 +79,9 @@ extension SessionMachine {
         case Command.query:
             request.summary = isWhole ? summarize(packet) : .unknown
             if let softer = softKill(request) { return begin(softer, isWhole: true) }
+            if let query = routeQuery(for: request) {
+                request = ClientCommand(command: command, packet: query, isWhole: true, asksRoute: true)
+            }
         case Command.prepare:
             // Until it succeeds no statement is the last one, as in the server.
             lastStatementID = 0

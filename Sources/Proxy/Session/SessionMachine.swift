@@ -88,6 +88,7 @@ struct SessionMachine {
     var lostEffects: StatementEffects = []
 
     var current: ClientCommand?
+    var lastRoute = RouteReason.nothing
     /// Do not connect to the leader yet: it may be dying.
     var isPaused = false
     /// The command, or the login, has waited long enough for a leader.
@@ -218,6 +219,7 @@ struct SessionMachine {
         }
         var packet = request.packet
         if let id = request.statement, let action = address(&packet, id, request, at: place) { return action }
+        if !request.asksRoute { lastRoute = reason(for: request, at: place) }
         current?.isSent = true
         current?.place = place
         current?.isAhead = place == .replica && replica?.isInTransaction == false && !flags.contains(.autocommit)
