@@ -11,6 +11,8 @@ final class BackupTrial {
     private let logger: Logger
     private var child: pid_t?
     private var notBefore = ContinuousClock.now
+    /// With copies every hour, the newest one is never old enough for a first trial.
+    private var firstCopied: Date?
     private(set) var failure: String?
 
     private static let niceness: CInt = 19
@@ -23,8 +25,8 @@ final class BackupTrial {
 
     /// - Returns: whether a trial was made, whatever came of it.
     func runIfDue(_ newest: BackupRecord, proven: Date?, note: @escaping @NodeLoop (String) -> Void) async -> Bool {
-        guard child == nil, ContinuousClock.now >= notBefore, let file = configuration.file,
-            let copied = BackupRecord.time(of: newest.id),
+        firstCopied = firstCopied ?? BackupRecord.time(of: newest.id)
+        guard child == nil, ContinuousClock.now >= notBefore, let file = configuration.file, let copied = firstCopied,
             BackupTrialPlan.isDue(
                 everyDays: configuration.backup.checkDays, proven: proven, copied: copied, now: Date())
         else { return false }

@@ -44,6 +44,8 @@ final class Backups {
     private var retry: StoreRetry?
     /// In a row.
     private var (failedCopies, failedLogs) = (0, 0)
+    /// Of the last copy. It stays in the status although the log can be stored.
+    private var copyFailure: String?
 
     private nonisolated static let pieceBytesMax = 16 << 20
     /// The folder in which this member has seen the cluster's backups.
@@ -99,7 +101,7 @@ final class Backups {
         guard rota.isOwnTurn else {
             copying?.cancel()
             trial.stop()
-            candidate = nil
+            (candidate, copyFailure) = (nil, nil)
             (catalog, newest, logged, status) = (nil, nil, nil, BackupStatus())
             return
         }
@@ -223,7 +225,7 @@ final class Backups {
         failedLogs = 0
         status.loggedThrough = end
         status.loggedAt = now.formatted(.iso8601)
-        if copying == nil { status.failure = nil }
+        if copying == nil { status.failure = copyFailure }
     }
 
     /// For so long a member may follow a leader that is silent, and their clocks may differ by a second.
@@ -251,13 +253,13 @@ final class Backups {
     private func beginCopy(in catalog: BackupCatalog) {
         copyProgress = CopyProgress()
         // Whoever asked looks at the status now, and must not find an old failure.
-        if !rota.requests.isSubset(of: answered) { (answered, status.failure) = (rota.requests, nil) }
+        if !rota.requests.isSubset(of: answered) { (answered, status.failure, copyFailure) = (rota.requests, nil, nil) }
         copying = Task {
             do {
                 let record = try await copy(into: catalog)
                 (failedCopies, answered) = (0, rota.requests)
                 newest = record.id
-                (status.lastCopy, status.failure) = (record.id, nil)
+                (status.lastCopy, status.failure, copyFailure) = (record.id, nil, nil)
                 // How far the log reaches from this copy on is looked up.
                 self.catalog = nil
                 nextLogAt = .now
@@ -269,6 +271,7 @@ final class Backups {
                 notBefore = .now + Self.pauseBeforeCopy(failedCopies)
                 failedCopies += 1
                 failed(error)
+                copyFailure = status.failure
             }
             retry = nil
             (status.copyingMB, copyingFrom, copying) = (nil, nil, nil)
@@ -319,9 +322,16 @@ final class Backups {
             finishedAt: Date(), endTime: endTime, content: content,
             version: driver.monitor?.observation?.versionText ?? "",
             node: context.identity.nodeID)
-        try await BlockingThread.run("backup") {
-            try catalog.finish(record)
-            try catalog.removeOld(keep: configuration.backup.keep, current: id)
+        try await withTaskCancellationHandler {
+            try await BlockingThread.run("backup") { [logger] in
+                try catalog.finish(record, retry: retry)
+                // The next copy begins with the same.
+                do { try catalog.removeOld(keep: configuration.backup.keep, current: id) } catch {
+                    logger.warning("cannot remove old backups", metadata: ["error": "\(error)"])
+                }
+            }
+        } onCancel: {
+            retry.cancel()
         }
         return record
     }

@@ -71,9 +71,10 @@ package struct BackupCatalog: Sendable {
 
     package func copy(_ id: String) -> StoredCopy { StoredCopy(store, folder: "copies/\(id)/") }
 
-    package func finish(_ record: BackupRecord) throws {
+    package func finish(_ record: BackupRecord, retry: StoreRetry = StoreRetry(until: .now)) throws {
         // Somebody may have deleted what was not finished yet.
-        let parts = try store.list("copies/\(record.id)/").count
+        var parts = 0
+        try retry.run { parts = try store.list("copies/\(record.id)/").count }
         guard parts == record.parts else {
             throw BackupError("the copy \(record.id) has \(parts) of \(record.parts) parts; it is made again")
         }

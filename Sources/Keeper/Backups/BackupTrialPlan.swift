@@ -8,7 +8,7 @@ package enum BackupTrialPlan {
     /// - Parameters:
     ///   - days: How often; 0: never.
     ///   - proven: When a backup was last good.
-    ///   - copied: When the newest one was made.
+    ///   - copied: Since when there is one.
     package static func isDue(everyDays days: Int, proven: Date?, copied: Date, now: Date) -> Bool {
         guard days > 0 else { return false }
         guard let proven else { return now.timeIntervalSince(copied) > firstWait }

@@ -79,10 +79,14 @@ package struct S3Store: BackupStore {
             Thread.sleep(forTimeInterval: pause)
             pause = min(max(0.5, pause * 2), 10)
             let answer = try send(method, url, body)
+            let isObject = method == "GET" && object != nil
             switch answer.status {
+            // A bucket may fail after it has sent its status.
+            case 200..<300 where !isObject && answer.text.contains("<Error>"): problem = self.problem(answer)
             case 200..<300: return answer.body
             case 404 where missing != nil: return missing ?? []
-            case 0, 429, 500...: problem = self.problem(answer)
+            case 0, 307, 408, 429, 500...: problem = self.problem(answer)
+            case 400 where answer.text.content(of: "Code") == "RequestTimeout": problem = self.problem(answer)
             default: throw BackupError("\(method) \(object ?? bucket): \(self.problem(answer))")
             }
         }
@@ -107,9 +111,11 @@ package struct S3Store: BackupStore {
     /// What the bucket says of a request that it refused.
     private func problem(_ answer: HTTPCall.Answer) -> String {
         if let failure = answer.failure { return "\(endpoint) does not answer: \(failure)" }
-        let text = String(decoding: answer.body.prefix(2_000), as: UTF8.self)
-        let reason = ["Code", "Message"].compactMap { text.content(of: $0) }.joined(separator: ": ")
-        return "\(endpoint) answers \(answer.status) \(reason)"
+        let reason = ["Code", "Message"].compactMap { answer.text.content(of: $0) }.joined(separator: ": ")
+        let wanted = answer.text.content(of: "Region")
+        let isElsewhere = [301, 307].contains(answer.status) || wanted.map { $0 != region } == true
+        let advice = isElsewhere ? ". Name the bucket's region: s3://\(bucket)/…?region=\(wanted ?? "REGION")" : ""
+        return "\(endpoint) answers \(answer.status) \(reason)\(advice)"
     }
 
     private static func encode(_ text: String) -> String {
@@ -118,6 +124,11 @@ package struct S3Store: BackupStore {
 
     private static let unreserved = CharacterSet(
         charactersIn: "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~")
+}
+
+extension HTTPCall.Answer {
+    /// Enough for any error.
+    fileprivate var text: String { String(decoding: body.prefix(2_000), as: UTF8.self) }
 }
 
 extension String {
@@ -145,7 +156,7 @@ private final class BucketPage: NSObject, XMLParserDelegate {
         super.init()
         let parser = XMLParser(data: Data(bytes))
         parser.delegate = self
-        isWhole = parser.parse()
+        if !parser.parse() { isWhole = false }
     }
 
     func parser(
@@ -157,6 +168,7 @@ private final class BucketPage: NSObject, XMLParserDelegate {
 
     func parser(_ parser: XMLParser, didEndElement name: String, namespaceURI: String?, qualifiedName: String?) {
         switch name {
+        case "ListBucketResult": isWhole = true
         case "Key": names.append(text)
         case "IsTruncated": hasMore = text == "true"
         default: break
