@@ -75,7 +75,8 @@ import Testing
             donor(1, isPrimary: true), donor(2, isNear: false), donor(3, behind: 100), donor(4, behind: 50_000),
         ]
         #expect(RebuildPolicy.Donor.best(donors, failed: []) == NodeNumber(3))
-        #expect(RebuildPolicy.Donor.best(donors, failed: [NodeNumber(3)]) == NodeNumber(2))
+        #expect(RebuildPolicy.Donor.best(donors, failed: [NodeNumber(3)]) == NodeNumber(4))
+        #expect(RebuildPolicy.Donor.best(donors, failed: [NodeNumber(3), NodeNumber(4)]) == NodeNumber(2))
         #expect(RebuildPolicy.Donor.best([donors[0]], failed: [NodeNumber(1)]) == NodeNumber(1))
         #expect(RebuildPolicy.Donor.best([], failed: []) == nil)
     }
@@ -87,7 +88,11 @@ import Testing
         copies.replaced()
         #expect(copies.obstacle()?.contains("database.server_options") == true)
         copies.follows()
-        #expect(copies.obstacle() == nil)
+        for _ in 1...3 {
+            #expect(copies.obstacle() == nil)
+            copies.couldNotPrepare("no key")
+        }
+        #expect(copies.obstacle()?.contains("no key") == true)
     }
 
     @Test func aProblemThatComesBackAfterEachCopyIsLeftToAPerson() {

@@ -23,6 +23,16 @@ enum MetricsCheck {
         return try PrometheusText.parse(text)
     }
 
+    /// For a metric without labels.
+    static func wait(for name: String, at node: LabNode, until isRight: (Double) -> Bool) throws {
+        try Lab.eventually("\(name) of \(node.id) is right") {
+            let lines = String(decoding: try node.http("GET", "/metrics").body, as: UTF8.self).split(separator: "\n")
+            return lines.contains {
+                $0.hasPrefix(name + " ") && Double($0.dropFirst(name.count + 1)).map(isRight) == true
+            }
+        }
+    }
+
     /// Every name there is stands in the table, and every name of the table is there but for those that begin as given.
     static func requireTable(_ metrics: PrometheusText.Metrics, without prefixes: [String]) throws {
         let documented = try documented()

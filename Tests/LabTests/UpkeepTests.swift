@@ -58,14 +58,21 @@ extension LabTests {
                 try AdministratorAct.prepare(cluster)
                 try cluster.waitUntilApplied()
                 let follower = try #require(cluster.followers().first)
+                // A file is in the way of the export.
+                let folder = follower.dataDirectory + "/orphans"
+                try Lab.run("rm", ["-rf", folder])
+                try "".write(toFile: folder, atomically: true, encoding: .utf8)
                 let session = try follower.administrator()
                 try session.query("INSERT INTO shop.acts (v) VALUES (4711)")
                 // Alone it would be forgiven.
                 try session.query("ANALYZE TABLE shop.acts")
+                try Lab.eventually("the follower says why it waits") {
+                    try cluster.command(follower, ["members"]).contains("cannot be exported")
+                }
+                try FileManager.default.removeItem(atPath: folder)
                 try Lab.eventually("the row is gone") {
                     try follower.administrator().query("SELECT COUNT(*) FROM shop.acts").scalar == "0"
                 }
-                let folder = follower.dataDirectory + "/orphans"
                 let exports = try FileManager.default.subpathsOfDirectory(atPath: folder).filter {
                     $0.hasSuffix(".sql")
                 }
@@ -75,6 +82,9 @@ extension LabTests {
                     })
                 try cluster.waitUntilComplete()
                 try cluster.requireEqual()
+                try MetricsCheck.wait(for: "wolfscale_orphans", at: follower) { $0 > 0 }
+                try FileManager.default.removeItem(atPath: folder)
+                try MetricsCheck.wait(for: "wolfscale_orphans", at: follower) { $0 == 0 }
                 try aMemberChangesItsRole(cluster, follower)
             }
         }
@@ -235,6 +245,7 @@ extension LabTests {
                     String(decoding: try leader.http("GET", "/cluster").body, as: UTF8.self).contains(
                         "FLUSH TABLES WITH READ LOCK")
                 }
+                try MetricsCheck.wait(for: "wolfscale_database_locked_seconds", at: leader) { $0 >= 10 }
                 try session.query("UNLOCK TABLES")
                 try cluster.waitUntilComplete()
             }
@@ -251,7 +262,11 @@ extension LabTests {
                 try AdministratorAct.prepare(cluster)
                 let administrator = try leader.administrator()
                 try administrator.query("CREATE USER repl@'%' IDENTIFIED BY 'repl'")
-                try administrator.query("GRANT REPLICATION SLAVE ON *.* TO repl@'%'")
+                // It has the right twice.
+                for statement in [
+                    "CREATE ROLE replicas", "GRANT REPLICATION SLAVE ON *.* TO repl@'%', replicas",
+                    "GRANT replicas TO repl@'%'", "SET DEFAULT ROLE replicas FOR repl@'%'",
+                ] { try administrator.query(statement) }
                 let foreign = try NativeServer(like: leader, folder: cluster.folder + "/foreign", serverID: 99)
                 defer { foreign.remove() }
                 try foreign.install()

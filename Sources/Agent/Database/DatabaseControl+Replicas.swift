@@ -15,7 +15,7 @@ extension DatabaseControl {
     /// readers of binary logs, may lose their connection once.
     ///
     /// - Parameter own: the agent's account.
-    func stopForeignReplicas(except own: String) async throws -> [ForeignReplica] {
+    func stopForeignReplicas(except own: String) async throws -> (replicas: [ForeignReplica], revoked: [String]) {
         try await runner.run(deadline: .seconds(10)) { session throws(SQLError) in
             var found: [ForeignReplica] = []
             for row in try Self.dumps(session) where row.replica.user != own {
@@ -27,25 +27,37 @@ extension DatabaseControl {
             }
             // At once: the log would wait for the followers, which may be away. They get it by ``AccountWatch``.
             try session.query("SET SESSION sql_log_bin = 0")
-            try Self.revoke(Set(found.map(\.user)), session)
+            let revoked = try Self.revoke(Set(found.map(\.user)), session)
             try session.query("SET SESSION sql_log_bin = 1")
             for row in try Self.dumps(session) where found.contains(where: { $0.user == row.replica.user }) {
                 try Self.disconnect(row.id, session)
             }
-            return found
+            return (found, revoked)
         }
     }
 
-    private static func revoke(_ users: Set<String>, _ session: SQLSession) throws(SQLError) {
+    /// From the accounts with these names, and from the roles by which they have it.
+    ///
+    /// - Returns: who has lost the right.
+    private static func revoke(_ users: Set<String>, _ session: SQLSession) throws(SQLError) -> [String] {
+        var holders: [String] = []
         for user in users {
-            let hosts = try session.execute(
-                "SELECT Host FROM mysql.user WHERE User = ? AND Repl_slave_priv = 'Y'", [.string(user)]
-            ).rows.compactMap { $0[0] }
-            for host in hosts {
-                let account = "'\(try session.escape(user))'@'\(try session.escape(host))'"
-                try session.query("REVOKE REPLICATION SLAVE ON *.* FROM \(account)")
+            let rows = try session.execute(
+                """
+                WITH RECURSIVE holders (User, Host) AS ( \
+                SELECT User, Host FROM mysql.global_priv WHERE User IN (?, 'PUBLIC') \
+                UNION SELECT Role, '' FROM mysql.roles_mapping JOIN holders USING (User, Host)) \
+                SELECT User, Host, is_role FROM mysql.user JOIN holders USING (User, Host) WHERE Repl_slave_priv = 'Y'
+                """, [.string(user)]
+            ).rows
+            for row in rows {
+                let (name, host) = (SQLSession.quoted(row[0] ?? ""), SQLSession.quoted(row[1] ?? ""))
+                let holder = row[2] == "Y" ? name : "\(name)@\(host)"
+                try session.query("REVOKE REPLICATION SLAVE ON *.* FROM \(holder)")
+                holders.append(holder)
             }
         }
+        return holders
     }
 
     private static func dumps(_ session: SQLSession) throws(SQLError) -> [(id: UInt64, replica: ForeignReplica)] {

@@ -13,7 +13,7 @@ extension DatabaseDriver {
         detaching = Task {
             defer { detaching = nil }
             do {
-                let replicas = try await control.stopForeignReplicas(except: user)
+                let (replicas, revoked) = try await control.stopForeignReplicas(except: user)
                 guard !replicas.isEmpty else { return }
                 let names = replicas.map { "\($0.user)@\($0.host)" }.joined(separator: ", ")
                 let commits = released.isEmpty ? "No commit was waiting" : "It may have released \(released)"
@@ -21,8 +21,9 @@ extension DatabaseDriver {
                     .guaranteeBroken(
                         reason:
                             "a semi-synchronous replica (\(names)) confirmed commits in place of the followers. \(commits). The agent "
-                            + "has disconnected it, and revoked REPLICATION SLAVE from its account. Set rpl_semi_sync_slave_enabled = "
-                            + "OFF on that replica, then grant the privilege again on the leader"))
+                            + "has disconnected it, and revoked REPLICATION SLAVE from \(revoked.joined(separator: ", ")). Set "
+                            + "rpl_semi_sync_slave_enabled = OFF on that replica, then grant the privilege again on the leader"
+                    ))
             } catch { logger.warning("cannot disconnect a semi-synchronous replica", metadata: ["error": "\(error)"]) }
         }
     }

@@ -96,11 +96,32 @@ extension DatabaseDriver {
         return .contained
     }
 
+    /// An export that has failed rarely works a second later. The status says why, and what a person can do meanwhile.
+    func exportOrphansPatiently() async throws {
+        let failures = exportFailures?.count ?? 0
+        try await Task.sleep(for: .seconds((1 << min(failures, 8)) - 1))
+        do {
+            try await exportOrphans()
+            exportFailures = nil
+        } catch {
+            if !Task.isCancelled { exportFailures = (failures + 1, Self.text(of: error)) }
+            throw error
+        }
+    }
+
     func exportOrphans() async throws {
-        let log = consensus.log
-        var known = foundOrphans
         let stamp = ISO8601DateFormatter().string(from: Date()).replacingOccurrences(of: ":", with: "")
         let directory = settings.orphanDirectory + "/" + stamp
+        do { try await exportOrphans(to: directory) } catch {
+            // Only if it is empty.
+            rmdir(directory)
+            throw error
+        }
+    }
+
+    private func exportOrphans(to directory: String) async throws {
+        let log = consensus.log
+        var known = foundOrphans
         if let found = consensus.raft.divergedAt {
             // The cluster went on without this node: everything in its log from there on is its own. The leader says where that was; the
             // contradiction may have been found later in the log.

@@ -61,6 +61,8 @@ final class DatabaseDriver {
     var comparedState = GTIDState()
     /// Whether what was found is exported.
     var hasExported = false
+    /// Of the export of orphans: how many in a row, and the last one.
+    var exportFailures: (count: Int, reason: String)?
     /// Of the replica channel.
     private var channelFailures = ChannelFailures()
     private var isStarting = false
@@ -198,7 +200,7 @@ final class DatabaseDriver {
     }
 
     /// Foundation's errors about files print their whole inside.
-    private nonisolated static func text(of error: any Error) -> String {
+    nonisolated static func text(of error: any Error) -> String {
         guard let failure = error as? CocoaError else { return "\(error)" }
         return (failure.filePath.map { $0 + ": " } ?? "") + failure.localizedDescription
     }
@@ -214,7 +216,7 @@ final class DatabaseDriver {
             let inspection = try await inspect()
             if case .orphans(let gtids) = inspection { (foundOrphans, hasExported) = (gtids, false) }
             return .inspected(inspection)
-        case .exportOrphans: try await exportOrphans()
+        case .exportOrphans: try await exportOrphansPatiently()
         case .follow:
             capture.detach()
             try await openToReplication()
@@ -270,7 +272,7 @@ final class DatabaseDriver {
         do {
             started = try await server.start()
         } catch KeeperError.refusesReplicaRole(let reason) {
-            (foundOrphans, hasExported) = ([], false)
+            (foundOrphans, hasExported, exportFailures) = ([], false, nil)
             return .refused(reason: reason)
         } catch KeeperError.damaged(let reason) {
             startFailure = reason

@@ -121,6 +121,9 @@ final class Rebuild: NodePart {
             shown.progress.withLock { $0 = nil }
         } catch {
             failedDonors.insert(donor.number)
+            if !Task.isCancelled, shown.progress.withLock({ $0?.phase == .preparing }) {
+                ineffectiveCopies.couldNotPrepare("\(error)")
+            }
             if isTelling {
                 shown.progress.withLock { $0?.failure = "\(error)" }
             } else {

@@ -99,6 +99,12 @@ extension ServedDatabase {
         case .fencing(let reason):
             return MemberProblem(reason: "the database was killed: \(reason)", action: "starting it again")
         case .diverged(let reason):
+            if let failure = driver.exportFailures?.reason {
+                return MemberProblem(
+                    reason: "the database has diverged, and its own transactions cannot be exported: \(failure)",
+                    action: "trying again every few minutes",
+                    advice: "correct that; or save its binary logs, and run `wolfscale rebuild \(identity.nodeID)`")
+            }
             guard driver.hasExported else {
                 return MemberProblem(
                     reason: "the database has diverged: \(reason)",

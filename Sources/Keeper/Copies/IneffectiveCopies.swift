@@ -10,7 +10,13 @@ package struct IneffectiveCopies: Sendable {
     private static let returnsMax = 3
     private static let soon = Duration.seconds(120)
 
+    /// That arrived whole, and could not be made into a data directory.
+    private var unusable = (count: 0, reason: "")
+    private static let unusableMax = 3
+
     package init() {}
+
+    package mutating func couldNotPrepare(_ reason: String) { unusable = (unusable.count + 1, reason) }
 
     /// - Parameter reason: why the database was replaced.
     package mutating func replaced(because reason: String = "", at now: ContinuousClock.Instant = .now) {
@@ -21,13 +27,17 @@ package struct IneffectiveCopies: Sendable {
         (self.problem, returns, copiedAt) = (problem, isSame ? returns + 1 : 1, now)
     }
 
-    package mutating func follows() { count = 0 }
+    package mutating func follows() { (count, unusable.count) = (0, 0) }
 
     /// Why no further copy is made for that reason, unless an administrator asks for it.
     package func obstacle(for reason: String = "", at now: ContinuousClock.Instant = .now) -> String? {
         if count >= Self.countMax {
             return "\(count) copies of other members' databases did not work here either. Read mariadbd.err and check "
                 + "database.server_options, then run `wolfscale rebuild NODE`"
+        }
+        if unusable.count >= Self.unusableMax {
+            return "\(unusable.count) copies could not be prepared on this host (\(unusable.reason)). Correct that, "
+                + "then run `wolfscale rebuild NODE`"
         }
         if returns >= Self.returnsMax, reason.filter({ !$0.isNumber }) == problem {
             return

@@ -62,7 +62,7 @@ package struct RebuildPolicy {
         return .yes
     }
 
-    /// Where a copy comes from: a follower that is not behind, near by if there is one; the leader only if nothing else is left.
+    /// Where a copy comes from: the follower that is least behind, near by if there is one; the leader only if nothing else is left.
     package struct Donor: Equatable, Sendable {
         package var number: NodeNumber
         package var isPrimary: Bool
@@ -76,10 +76,7 @@ package struct RebuildPolicy {
             self.entriesBehind = entriesBehind
         }
 
-        private static let behindMax: UInt64 = 10_000
-        private var rank: (Int, Int, Int, UInt64) {
-            (isPrimary ? 1 : 0, entriesBehind > Self.behindMax ? 1 : 0, isNear ? 0 : 1, entriesBehind)
-        }
+        private var rank: (Int, Int, UInt64) { (isPrimary ? 1 : 0, isNear ? 0 : 1, entriesBehind) }
 
         /// - Parameter failed: those that just could not give one.
         package static func best(_ donors: [Donor], failed: Set<NodeNumber>) -> NodeNumber? {
