@@ -38,7 +38,11 @@ tests:
       - {series: 'wolfscale_orphans{job="wolfscale", instance="db1:8080"}', values: '0x300'}
       - {series: 'wolfscale_database_state{job="wolfscale", instance="db1:8080", state="diverged"}', values: '0x300'}
       - {series: 'wolfscale_tls_certificate_end_seconds{job="wolfscale", instance="db1:8080"}', values: '2592000x300'}
-      - {series: 'wolfscale_backup_failures_total{job="wolfscale", instance="db1:8080"}', values: '0x100 1x200'}
+      - {series: 'wolfscale_backup_failing{job="wolfscale", instance="db1:8080"}', values: '0x100 1x12 0x190'}
+      - {series: 'wolfscale_backup_trial_interval_seconds{job="wolfscale", instance="db1:8080"}', values: '604800x300'}
+      - {series: 'wolfscale_backup_last_trial_seconds{job="wolfscale", instance="db1:8080"}', values: '0x300'}
+      - {series: 'wolfscale_database_locked_seconds{job="wolfscale", instance="db1:8080"}', values: '0x110 4 0x190'}
+      - {series: 'wolfscale_database_refuses_clients{job="wolfscale", instance="db1:8080"}', values: '0x111 1 0x190'}
       - {series: 'wolfscale_backup_interval_seconds{job="wolfscale", instance="db1:8080"}', values: '86400x300'}
       - {series: 'wolfscale_backup_last_copy_seconds{job="wolfscale", instance="db1:8080"}', values: '0x300'}
       - {series: 'wolfscale_verification_interval_seconds{job="wolfscale", instance="db1:8080"}', values: '86400x300'}
@@ -49,6 +53,7 @@ tests:
     promql_expr_test:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 112m, exp_samples: []}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 5h, exp_samples: []}
+      - {expr: 'ALERTS', eval_time: 5h, exp_samples: []}
 
   # db3 fails after ten minutes. The others go on, and 90 minutes later their log hardly reaches back to it.
   - name: a lost host
@@ -114,6 +119,16 @@ tests:
         eval_time: 25m
         exp_samples: [{labels: '{}', value: 3}]
 
+  - name: a lock on the leader's whole server
+    interval: 1m
+    input_series:
+      - *up1
+      - *writable1
+      - *writable2
+      - {series: 'wolfscale_database_locked_seconds{job="wolfscale", instance="db1:8080"}', values: '0x10 20+60x290'}
+    promql_expr_test:
+      - *nobody
+
   # Every other alert, each by what it is for.
   - name: faults of single parts
     interval: 5m
@@ -125,7 +140,8 @@ tests:
       - {series: 'wolfscale_orphans{job="wolfscale", instance="db1:8080"}', values: '2x1000'}
       - {series: 'wolfscale_log_apply_lag_seconds{job="wolfscale", instance="db1:8080"}', values: '300x1000'}
       - {series: 'wolfscale_tls_certificate_end_seconds{job="wolfscale", instance="db1:8080"}', values: '864000x1000'}
-      - {series: 'wolfscale_backup_failures_total{job="wolfscale", instance="db1:8080"}', values: '0+1x1000'}
+      - {series: 'wolfscale_backup_failing{job="wolfscale", instance="db1:8080"}', values: '1x1000'}
+      - {series: 'wolfscale_database_refuses_clients{job="wolfscale", instance="db1:8080"}', values: '1x1000'}
       - {series: 'wolfscale_backup_interval_seconds{job="wolfscale", instance="db1:8080"}', values: '86400x1000'}
       - {series: 'wolfscale_backup_last_copy_seconds{job="wolfscale", instance="db1:8080"}', values: '0x1000'}
       - {series: 'wolfscale_backup_trial_interval_seconds{job="wolfscale", instance="db1:8080"}', values: '604800x1000'}
@@ -140,6 +156,7 @@ tests:
           - {labels: '{alertname="BackupFails", severity="warning"}', value: 1}
           - {labels: '{alertname="BackupNotTried", severity="warning"}', value: 1}
           - {labels: '{alertname="CertificateEnds", severity="warning"}', value: 1}
+          - {labels: '{alertname="ClientsRefused", severity="critical"}', value: 1}
           - {labels: '{alertname="CommitWithoutQuorum", severity="warning"}', value: 1}
           - {labels: '{alertname="DatabaseDiverged", severity="warning"}', value: 1}
           - {labels: '{alertname="DiskFull", severity="critical"}', value: 1}

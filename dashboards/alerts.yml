@@ -7,7 +7,9 @@ groups:
     rules:
       # `up` says 0 for hosts that do not answer. Without it, this alert would be silent when all are down.
       - alert: NobodyTakesWrites
-        expr: '(max by (job) (wolfscale_database_writable) or 0 * max by (job) (up{job="wolfscale"})) == 0'
+        expr: >-
+          (max by (job) (wolfscale_database_writable unless wolfscale_database_locked_seconds > 10)
+          or 0 * max by (job) (up{job="wolfscale"})) == 0
         for: 30s
         labels: {severity: critical}
         annotations:
@@ -19,6 +21,13 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} is full. When most disks are, commits wait."
           runbook: /usr/share/doc/wolfscale/docs/recover.md#a-disk-is-full
+      - alert: ClientsRefused
+        expr: 'wolfscale_database_refuses_clients == 1'
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The database of {{ $labels.instance }} has reached max_connections. New clients get error 1040."
+          runbook: /usr/share/doc/wolfscale/docs/recover.md#new-clients-get-error-1040
       - alert: NodeNotHealthy
         expr: 'wolfscale_healthy == 0 or up{job="wolfscale"} == 0'
         for: 1m
@@ -96,11 +105,12 @@ groups:
           summary: "The certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}. Then it loses its connections."
           runbook: /usr/share/doc/wolfscale/docs/secure.md#certificates-renew-themselves
       - alert: BackupFails
-        expr: 'increase(wolfscale_backup_failures_total[1h]) > 3'
+        expr: 'max by (job) (wolfscale_backup_failing) == 1'
+        for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} cannot make backups. `wolfscale status` says why."
-          runbook: /usr/share/doc/wolfscale/docs/backup.md#look-after-them
+          summary: "The cluster cannot make backups. `wolfscale status` says why."
+          runbook: /usr/share/doc/wolfscale/docs/backup.md#backups-fail
       # The second half: there is no copy at all.
       - alert: NoNewBackup
         expr: >-
@@ -112,7 +122,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The data was not backed up for twice as long as backup.schedule says."
-          runbook: /usr/share/doc/wolfscale/docs/backup.md#look-after-them
+          runbook: /usr/share/doc/wolfscale/docs/backup.md#backups-fail
       - alert: BackupNotTried
         expr: >-
           time() - max by (job) (wolfscale_backup_last_trial_seconds)
@@ -146,10 +156,10 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The proxy on {{ $labels.instance }} has nearly as many clients as it allows."
-          runbook: /usr/share/doc/wolfscale/docs/tools.md#connection-pools
+          runbook: /usr/share/doc/wolfscale/docs/recover.md#new-clients-get-error-1040
       - alert: TokensGuessed
         expr: 'sum by (job) (rate(wolfscale_api_requests_total{status="401"}[5m])) > 1'
         labels: {severity: warning}
         annotations:
           summary: "Somebody tries tokens of the HTTP API. The warnings in the log say from where."
-          runbook: /usr/share/doc/wolfscale/docs/secure.md#http-api-who-may-do-what
+          runbook: /usr/share/doc/wolfscale/docs/recover.md#somebody-tries-tokens

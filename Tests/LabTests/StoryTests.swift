@@ -20,6 +20,7 @@ extension LabTests {
                 #expect(
                     try cluster.command(follower, ["members"]).hasPrefix("Degraded: \(leader.id) refuses new clients."))
                 #expect(try leader.http("GET", "/health").status == 200)
+                try MetricsCheck.wait(for: "wolfscale_database_refuses_clients", at: leader) { $0 == 1 }
                 for session in sessions { session.close() }
                 try Lab.eventually("it is healthy") { try cluster.command(follower, ["members"]).hasPrefix("Healthy") }
                 try waitForEvent("\(leader.id) works again, after")

@@ -135,6 +135,12 @@ extension Node {
                 ServingState.allCases.map(\.rawValue),
                 is: status.database.state),
             .gauge("wolfscale_database_writable", "1 while the database takes writes.", status.database.writable),
+            .gauge(
+                "wolfscale_database_locked_seconds", "How long writes have waited for a lock on the whole server.",
+                UInt64(database?.driver.monitor?.lockedSeconds ?? 0)),
+            .gauge(
+                "wolfscale_database_refuses_clients", "1 while the database has reached max_connections.",
+                database?.driver.monitor?.observation?.refusesClients == true),
             .counter(
                 "wolfscale_capture_transactions_total", "Transactions taken from the local database.",
                 served.intake.transactions),

@@ -45,6 +45,7 @@ enum SafetyMetrics {
                 "When a backup was last restored for a trial and was good, since 1970.",
                 time(status?.provenAt)?.timeIntervalSince1970),
             .gauge("wolfscale_backup_copying", "1 while the data is copied.", status?.copyingMB != nil),
+            .gauge("wolfscale_backup_failing", "1 while copies, or the log, cannot be stored.", status?.failure != nil),
             .counter("wolfscale_backup_failures_total", "Attempts of this member that failed.", failures),
         ]
     }

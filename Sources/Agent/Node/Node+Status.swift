@@ -42,8 +42,9 @@ extension Node {
         }
     }
 
+    /// Until a person has dealt with them, and says so by removing their folder.
     private var orphanRecords: [OrphanRecord] {
-        guard let orphans = served.orphans else { return [] }
+        guard let orphans = served.orphans, FileManager.default.fileExists(atPath: orphans.directory) else { return [] }
         return [
             OrphanRecord(
                 gtids: orphans.gtids, transactions: orphans.count, sqlFile: orphans.directory + "/orphans.sql",
