@@ -110,14 +110,12 @@ extension Log {
         var last = LSN.zero
         for gtid in end.gtids { last = max(last, try locate(gtid) ?? .zero) }
         while next <= last {
-            for header in try headers(from: next, limit: 256) where next <= last {
-                next = header.last.next
-                guard header.kind == .transactions || header.kind == .fragmentFirst,
-                    let batch = try read(from: header.first, bytesMax: 1).first
-                else { continue }
+            for batch in try read(from: next, bytesMax: 1 << 20) where next <= last {
+                next = batch.last.next
+                guard batch.kind == .transactions || batch.kind == .fragmentFirst else { continue }
                 for (index, entry) in try batch.entries().enumerated() {
                     guard let gtid = entry.gtid, !start.covers(gtid), end.covers(gtid) else { continue }
-                    try body(entry, header.first + index)
+                    try body(entry, batch.first + index)
                 }
             }
         }
