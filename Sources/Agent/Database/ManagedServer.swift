@@ -119,7 +119,8 @@ struct ManagedServer: DatabaseServer {
     /// Writes what binary logs hold to `orphans.sql` for people, and to `orphans.replay.sql` for a server.
     static func describe(_ binlogs: [String], after position: String = "", in directory: String) throws {
         let tool = try find("mariadb-binlog")
-        let start = position.isEmpty ? [] : ["--start-position=\(position)"]
+        // Strict, it fails when nothing comes after the position.
+        let start = position.isEmpty ? [] : ["--skip-gtid-strict-mode", "--start-position=\(position)"]
         try run(
             tool, ["--no-defaults", "--base64-output=decode-rows", "--verbose"] + start + binlogs,
             output: directory + "/orphans.sql")

@@ -1,4 +1,5 @@
 import ClusterCore
+import LabSupport
 import Testing
 
 @testable import Agent
@@ -12,6 +13,16 @@ struct OrphanExportTests {
 
     @Test("After what the log and the node have in common")
     func afterTheLog() throws { #expect(try start("1-101-54,2-102-3", held: "1-101-60,2-102-3") == "1-101-54,2-102-3") }
+
+    @Test("It is empty if the log has the server's last transaction")
+    func nothingAfterIt() async throws {
+        try await MariaDBServer.withServer(id: 1, options: ["--log-bin=binlog"]) { server in
+            try await server.sql("CREATE DATABASE confirmed")
+            let position = try await server.value("SELECT @@gtid_binlog_pos")
+            try ManagedServer.describe([server.dataDirectory + "/binlog.000001"], after: position, in: server.directory)
+            #expect(OrphanExport.lastGTIDs(in: server.directory).isEmpty)
+        }
+    }
 
     @Test("Never at a GTID that the node does not hold: its applier may stand still, and a domain may be new")
     func notBeyondTheNode() throws {
