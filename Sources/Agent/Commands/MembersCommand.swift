@@ -89,7 +89,8 @@ enum MembersReport {
             ])
         }
         let conditions = cluster.members.compactMap { member in
-            (member.rebuild?.description ?? member.condition?.sentence).map { "\(member.id): \($0)\n" }
+            let copy = member.rebuild.map { (member.condition.map { $0.reason + "; " } ?? "") + $0.description }
+            return (copy ?? member.condition?.sentence).map { "\(member.id): \($0)\n" }
         }
         let leader = cluster.leaderID.map { "leader \($0)" } ?? "no leader known"
         return cluster.summary + (cluster.sites.map { "\n" + $0 } ?? "") + "\n\n" + conditions.joined() + table.render()
