@@ -92,6 +92,53 @@ extension LabTests {
             }
         }
 
+        /// The agent listens nowhere but where `secure.md` says, and each port treats a stranger as it says.
+        @Test func aStrangerGetsWhatTheManualSays() throws {
+            let settings = LabCluster.patientProxied.merging(["api": ["loopback_exempt = false"]]) { $0 + $1 }
+            try LabTests.withCluster("strangers", nodes: 1, settings: settings, tls: true) { cluster in
+                let node = cluster.nodes[0]
+                let owners = try [node.agentPID, node.databasePID].map { "pid=\(try #require($0))," }
+                let ports = try Lab.run("ss", ["-Hltnp"]).output.split(separator: "\n")
+                    .filter { line in owners.contains { line.contains($0) } }
+                    .compactMap { $0.firstMatch(of: /:(\d+)\s/).flatMap { Int($0.1) } }
+                let relay = Set(ports).subtracting([node.peerPort, node.apiPort, node.proxyPort, node.databasePort])
+                let manual = try LabTests.corpus("../../../docs/secure.md")
+                let table = try #require(manual.split(separator: "\n\n").first { $0.hasPrefix("| port | setting") })
+                #expect(Set(ports).count == table.matches(of: /\n\| (\d|any free)/).count, "\(ports)")
+                #expect(relay.count == 1, "\(ports)")
+
+                for port in [node.proxyPort, node.databasePort] + relay {
+                    let login = SQLConfiguration(address: .tcp(host: node.host, port: port), user: "x", password: "y")
+                    let error = #expect(throws: SQLError.self) { try SQLSession(login) }
+                    // A database may take an unknown name for an account without a password.
+                    #expect([1045, 1698].contains(error?.errno), "port \(port)")
+                }
+                func call(_ port: Int, _ path: String) throws -> String {
+                    let address = "\(node.host):\(port)\(path)"
+                    return try Lab.run("curl", ["-so", "/dev/null", "-w", "%{http_code}", address], expecting: nil)
+                        .output
+                }
+                #expect(try call(node.peerPort, "/") == "000")
+                #expect(try call(node.apiPort, "/status") == "401")
+                #expect(try call(node.apiPort, "/health") == "200")
+                try Lab.eventually("the history has both refusals") {
+                    let events = String(decoding: try node.http("GET", "/events").body, as: UTF8.self)
+                    return events.contains("the proxy refused a login") && events.matches(of: /"access"/).count > 1
+                }
+
+                // The application's own account reaches no further than its data.
+                #expect(throws: SQLError.self) { try node.client().query("SELECT * FROM mysql.global_priv") }
+                #expect(throws: SQLError.self) { try node.client().query("CREATE USER stranger") }
+                let session = try node.administrator()
+                try session.query("CREATE USER expired IDENTIFIED BY 'y' PASSWORD EXPIRE")
+                let said = try Lab.run(
+                    "mariadb",
+                    ["--no-defaults", "-h\(node.host)", "-P\(node.proxyPort)", "-uexpired", "-py", "-e", "DO 1"],
+                    expecting: 1)
+                #expect(said.output.contains("ERROR 1820") || said.output.contains("ERROR 1862"), "\(said)")
+            }
+        }
+
         @Test func aReverseProxyThatAddsNoHeaderIsNoLocalCaller() throws {
             guard geteuid() == 0, let program = ProcessInfo.processInfo.environment["WOLFSCALE_NGINX"] else {
                 return print("skipped: this needs root and nginx")

@@ -11,6 +11,14 @@ extension LabTests {
             try LabTests.withCluster("proxy-clients", settings: LabCluster.patientProxied) { cluster in
                 let follower = try #require(cluster.followers().first)
                 try programs(follower)
+                // In gbk, the second byte of this character is no backslash.
+                let session = try follower.proxyClient()
+                for statement in ["SET NAMES utf8mb4", "SET character_set_client = gbk"] {
+                    try session.query(statement)
+                }
+                try session.query(bytes: Array("SELECT '".utf8) + [0xBF, 0x5C] + Array("', @x := 7 -- '".utf8))
+                #expect(try session.query("SELECT @x").scalar == "7")
+                #expect(try session.query("SELECT COLLATION('a')").scalar?.hasPrefix("utf8mb4") == true)
                 for (imports, script) in [
                     ("sqlalchemy, pymysql", "sqlalchemy_orm.py"), ("django, MySQLdb", "django_orm.py"),
                 ] { try framework(follower, imports, script) }
@@ -34,6 +42,12 @@ extension LabTests {
                     #expect(
                         try Lab.run("mariadb", ["--no-defaults"] + login + ["-e", "status"]).output.contains(
                             "Cipher in use"))
+                    guard plugin == "ed25519" else { continue }
+                    try Lab.run("mariadb", ["--no-defaults"] + login + ["-pwrong", "-e", "DO 1"], expecting: 1)
+                    try Lab.eventually("the wrong password is in the history") {
+                        String(decoding: try node.http("GET", "/events").body, as: UTF8.self)
+                            .contains("the proxy refused a login")
+                    }
                 }
             }
         }

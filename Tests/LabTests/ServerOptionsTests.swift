@@ -41,8 +41,16 @@ extension LabTests {
 
                 try cluster.command(leader, ["backup", "now"])
                 let moment = try #require(try leader.client().query("SELECT @@gtid_binlog_pos").scalar)
-                try cluster.command(leader, ["backup", "check", "--directory", folder + "/check"])
+                let check = try cluster.command(leader, ["backup", "check", "--directory", folder + "/check"])
+                #expect(check.contains("compared with this host's"), "\(check)")
                 try leader.client().query("DELETE FROM Orders WHERE id > 10")
+                let mistake = try cluster.command(leader, ["wal", "inspect", "--find", "DELETE FROM orders"])
+                #expect(mistake.lowercased().contains("delete shop.orders"), "\(mistake)")
+                let inClear = try Lab.run(
+                    "grep", ["-rl", "CREATE TABLE Orders", leader.dataDirectory + "/wal"], expecting: nil)
+                #expect(inClear.status == (options.contains("encrypt_binlog=ON") ? 1 : 0), "\(inClear)")
+                try cluster.command(leader, ["restore", "--schema", "shop", "--to-gtid", moment, "--as", "before"])
+                #expect(try leader.administrator().query("SELECT COUNT(*) FROM `before`.Orders").scalar == "5000")
                 let back = ["restore", "--table", "shop.Orders", "--to-gtid", moment, "--as", "shop.Orders_before"]
                 let restored = try cluster.command(leader, back)
                 #expect(restored.contains("has the 5000 rows"), "\(restored)")
@@ -52,8 +60,16 @@ extension LabTests {
                 for statement in ["SET SESSION sql_log_bin = 0", "DROP TABLE mysql.gtid_slave_pos"] {
                     try session.query(statement)
                 }
+                // A follower with a write of its own exports it, and gets a copy.
                 let follower = try #require(cluster.followers().first)
-                try cluster.command(leader, ["rebuild", follower.id, "--yes"])
+                try follower.administrator().query("INSERT INTO shop.Orders (id, note) VALUES (-1, 'only here')")
+                _ = try Lab.eventually("the write is exported", every: .milliseconds(200)) {
+                    try Lab.run(
+                        "grep", ["-rq", "--include=orphans.sql", "only here", follower.dataDirectory + "/orphans"])
+                }
+                try Lab.eventually("the write is gone") {
+                    try follower.administrator().query("SELECT 1 FROM shop.Orders WHERE id < 0").rows.isEmpty
+                }
                 try cluster.waitUntilComplete()
                 try cluster.requireEqual()
 

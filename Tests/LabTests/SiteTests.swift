@@ -8,7 +8,7 @@ extension LabTests {
     /// Two places with ordinary servers: one votes, the other stands by.
     @Suite struct SiteTests {
         @Test func theOtherSiteTakesOverAsAWholeByPlanAndInADisaster() throws {
-            try LabTests.withCluster("sites", nodes: 0, settings: LabCluster.quickElections) { cluster in
+            try LabTests.withCluster("sites", nodes: 0, settings: LabCluster.proxied) { cluster in
                 let lab = try SiteLab(cluster, witness: false)
                 let (east, west) = (lab.hosts("east"), lab.hosts("west"))
                 let workload = Workload(cluster: cluster, clients: 4)
@@ -29,7 +29,24 @@ extension LabTests {
                     #expect(verdict.isClean, "\(node.id): \(verdict)")
                 }
 
+                let session = try west[1].proxyClient()
+                for (statement, place) in [
+                    ("DELETE FROM appends WHERE id = 0", "leader"), ("SELECT * FROM accounts", "follower"),
+                ] {
+                    try Lab.eventually("\(statement) goes to the \(place)") {
+                        try session.query(statement)
+                        return try session.query("SHOW WOLFSCALE ROUTE").rows.first?[0] == place
+                    }
+                }
+
+                // West is away, so it cannot take over, and misses a write.
+                for node in west { node.endAgent(SIGKILL) }
+                let away = try cluster.command(east[0], ["switchover", "--site", "west"], expecting: 1)
+                #expect(away.contains("has no running replica"), "\(away)")
+                try cluster.waitUntilWritable().client().query("CREATE TABLE before_the_fire (id INT PRIMARY KEY)")
                 lab.burn("east")
+                for node in west { try node.start(.again) }
+                for node in west { _ = try Lab.eventually("\(node.id) answers") { try node.status() } }
                 let refused = try cluster.command(west[2], ["recover", "--site", "east", "--yes"], expecting: 1)
                 #expect(refused.contains("this host belongs to west"), "\(refused)")
                 let begun = ContinuousClock.now
@@ -45,7 +62,8 @@ extension LabTests {
                 // The old site takes no writes, and stands by again.
                 try lab.bringBack("east")
                 try lab.requireVoters(at: "west")
-                try cluster.requireEqual()
+                #expect(try cluster.requireEqual()["before_the_fire"] == nil)
+                try Lab.run("grep", ["-rq", "--include=orphans.sql", "before_the_fire"] + east.map(\.dataDirectory))
             }
         }
 

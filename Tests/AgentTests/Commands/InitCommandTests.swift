@@ -24,6 +24,7 @@ import Testing
             let configuration = try ConfigurationReader.read(path: file, environment: [:])
             #expect(configuration.node.id == "db1")
             #expect(configuration.node.dataDirectory == folder.appendingPathComponent("data").path)
+            #expect(try String(contentsOfFile: file, encoding: .utf8).contains("\nloopback_role = \"monitor\""))
             #expect(try configuration.apiToken()?.count == 32)
             #expect(try configuration.databasePassword()?.count == 32)
             #expect(AgentLock.mode(of: try #require(configuration.api.tokenFile)) == 0o600)
