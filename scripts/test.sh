@@ -61,6 +61,9 @@ WOLFSCALE_TESTS_AT_ONCE=1 run_cluster_tests DriverMatrixTests
 run_cluster_tests . DriverMatrixTests
 say "faults under load"
 "$root/scripts/chaos.sh" --no-build --faults 17 --seed "${WOLFSCALE_CHAOS_SEED:-20261123}"
+say "faults while accounts, routines and tables are defined"
+"$root/scripts/chaos.sh" --no-build --definitions --switchovers --rest 100000 --faults 8 \
+    --seed "${WOLFSCALE_CHAOS_SEED:-20261123}"
 say "faults, and what administrators do"
 "$root/scripts/chaos.sh" --no-build --acts --faults 16 --seed "${WOLFSCALE_CHAOS_SEED:-20261123}"
 if need_minio; then
