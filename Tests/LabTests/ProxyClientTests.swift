@@ -11,6 +11,7 @@ extension LabTests {
             try LabTests.withCluster("proxy-clients", settings: LabCluster.patientProxied) { cluster in
                 let follower = try #require(cluster.followers().first)
                 try programs(follower)
+                try requireNoTraceOfTheProxy(follower.proxyClient())
                 // In gbk, the second byte of this character is no backslash.
                 let session = try follower.proxyClient()
                 for statement in ["SET NAMES utf8mb4", "SET character_set_client = gbk"] {
@@ -50,6 +51,16 @@ extension LabTests {
                     }
                 }
             }
+        }
+
+        private func requireNoTraceOfTheProxy(_ session: SQLSession) throws {
+            #expect(try session.query("SHOW WARNINGS").rows.isEmpty)
+            // The same value a second time takes back what came in between.
+            for setting in ["max_join_size = 2", "sql_big_selects = 1", "max_join_size = 2"] {
+                try session.query("SET \(setting)")
+                try session.query("SELECT 1")
+            }
+            #expect(throws: SQLError.self) { try session.query("SELECT SUM(seq) FROM seq_1_to_100") }
         }
 
         private func programs(_ follower: LabNode) throws {

@@ -61,7 +61,9 @@ struct ConnectionRecord {
         switch settings.tracking {
         case .nobody:
             // A leader that has just handed over fails here, also for accounts that may write to a read-only server.
-            let isOn = place == .replica || settings.isAtLeader ? "1" : "IF(@@global.read_only='OFF',1,2)"
+            // The variable is a number or a word, by release. Comparing one with the other would leave the client a warning.
+            let isOn =
+                place == .replica || settings.isAtLeader ? "1" : "IF(CONCAT(@@global.read_only) IN ('0','OFF'),1,2)"
             let mode =
                 wanted.ignoresSpace && !settings.ignoresSpace ? ",sql_mode=CONCAT(@@sql_mode,',IGNORE_SPACE')" : ""
             return SessionStep(

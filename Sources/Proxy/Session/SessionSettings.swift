@@ -25,9 +25,21 @@ struct SessionSettings {
         "session_track_schema", "session_track_state_change", "session_track_transaction_info",
     ]
 
+    /// Setting the second variable undoes what the first one did, and the server does not tell.
+    private static let overriddenBy = [
+        "sql_big_selects": "max_join_size", "max_join_size": "sql_big_selects",
+        "collation_connection": "character_set_connection", "collation_server": "character_set_server",
+    ]
+
+    /// Whether setting the variable to this value again changes nothing.
+    private func holds(_ name: String, _ value: String) -> Bool {
+        guard let known = variables[name], known.value == value else { return false }
+        return Self.overriddenBy[name].flatMap { variables[$0] }.map { $0.version < known.version } ?? true
+    }
+
     /// Returns the new version, which the reporting connection has.
     mutating func changed(_ name: String, to value: String) -> UInt64 {
-        guard !Self.ignored.contains(name), variables[name]?.value != value else { return version }
+        guard !Self.ignored.contains(name), !holds(name, value) else { return version }
         version += 1
         variables[name] = Variable(value: value, version: version)
         return version

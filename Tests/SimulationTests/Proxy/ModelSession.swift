@@ -268,7 +268,7 @@ struct ModelSession {
             return .ok()
         }
         // The proxy asks a leader so whether it still is one.
-        let ifWritable = "IF(@@global.read_only='OFF',1,2)"
+        let ifWritable = "IF(CONCAT(@@global.read_only) IN ('0','OFF'),1,2)"
         if server.isReadOnly, text.contains(ifWritable) {
             return .error(1231, "Variable 'session_track_schema' can't be set to the value of '2'")
         }
