@@ -112,8 +112,9 @@ run_test() {
 settings="SELECT VARIABLE_NAME, VARIABLE_VALUE FROM information_schema.GLOBAL_VARIABLES
     WHERE VARIABLE_NAME NOT RLIKE '^(gtid|rpl|wsrep)' ORDER BY 1"
 
-# Statements that remove what a test has left behind.
+# Statements that remove what a test has left behind. A DROP DATABASE that fails at a stray file does not log its routines.
 leftovers="
+    SELECT CONCAT('DROP ', type, ' test.\`', REPLACE(name, '\`', '\`\`'), '\`;') FROM mysql.proc WHERE db = 'test';
     SELECT CONCAT('DROP DATABASE \`', REPLACE(SCHEMA_NAME, '\`', '\`\`'), '\`;') FROM information_schema.SCHEMATA
         WHERE SCHEMA_NAME NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema', 'app', 'test', 'mtr')
     UNION ALL SELECT 'DROP DATABASE IF EXISTS test; CREATE DATABASE test;' FROM DUAL
