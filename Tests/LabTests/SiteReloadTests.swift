@@ -52,7 +52,10 @@ extension BridgeTests {
         }
         // What the copy wrote is nothing that the other site needs, and what comes after it is.
         try lab.switchOver(to: lab.agentB, at: lab.agentA)
-        try lab.waitUntil(lab.agentB, is: "primary")
+        do { try lab.waitUntil(lab.agentB, is: "primary") } catch {
+            for agent in lab.agents { print("--- \(agent.id)\n\(lab.tail(agent, lines: 60))") }
+            throw error
+        }
         try lab.b.nodes[0].client().query("INSERT INTO appends VALUES (9000001, 'b1', 'after the copy')")
         try lab.waitUntilEqualPositions(from: lab.b)
         #expect(try lab.requireEqual() > 20_000)

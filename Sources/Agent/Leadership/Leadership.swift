@@ -156,6 +156,11 @@ final class Leadership: NodePart {
         guard let leader = await nextLeader(within: .seconds(15)) else {
             throw .timedOut(reason: "the leader stepped down, and there is no new one yet; see `wolfscale status`.")
         }
+        if let target, leader.number == identity.number {
+            throw .refused(
+                reason: "leadership has come back here, because \(nextLeaderID(target)) did not take or keep it. "
+                    + "`wolfscale status` there says why")
+        }
         // Without its databases, an abandoned site took no writes before.
         let pause = abandoning ? nil : UInt64((ContinuousClock.now - begun) / .milliseconds(1))
         return SwitchoverResult(leaderID: leader.id, term: consensus.raft.term, pauseMS: pause)
