@@ -327,7 +327,9 @@ final class Backups {
                 try catalog.finish(record, retry: retry)
                 // The next copy begins with the same.
                 do { try catalog.removeOld(keep: configuration.backup.keep, current: id) } catch {
-                    logger.warning("cannot remove old backups", metadata: ["error": "\(error)"])
+                    logger.warning(
+                        "the new backup is good, but old ones cannot be deleted. Check that the agent may delete at backup.destination; the next copy needs that",
+                        metadata: ["error": "\(error)"])
                 }
             }
         } onCancel: {

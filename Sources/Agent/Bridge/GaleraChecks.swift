@@ -60,7 +60,7 @@ struct GaleraChecks {
         guard mode.contains("REPLICATE_MYISAM") || mode.contains("REPLICATE_ARIA") else { return [] }
         let text =
             "\(name): with wsrep_mode = \(mode), rows of MyISAM and Aria tables reach only one node of the other site. "
-            + "Change these tables: ALTER TABLE … ENGINE=InnoDB"
+            + "Its other nodes lack them. Convert each such table at the primary site: ALTER TABLE … ENGINE=InnoDB"
         return [Check("galera", .warning, text)]
     }
 

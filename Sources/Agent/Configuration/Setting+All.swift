@@ -105,7 +105,7 @@ extension Setting {
         .integer("wal", "segment_size_mb", \.wal.segmentSizeMB, 1...4_096, "The size of one file of the log."),
         .integer(
             "wal", "retention_hours", \.wal.retentionHours, 0...87_600,
-            "How long the log is kept after all members have applied it, unless it is full before."),
+            "How long entries stay in the log although all members have them. wal.max_size_mb removes them sooner."),
         .boolean("wal", "fsync", \.wal.fsync, "false: a loss of power loses confirmed writes. For tests only."),
         .integer(
             "wal", "max_size_mb", \.wal.maxSizeMB, 64...1_000_000_000,
@@ -133,7 +133,7 @@ extension Setting {
             "How long the leader must be silent, at least, before a follower starts an election."),
         .integer(
             "cluster", "election_timeout_max_ms", \.cluster.electionTimeoutMaxMs, 50...1_200_000,
-            "A follower waits for a random time between the minimum and this; longer if it is not fit to lead."),
+            "A follower starts an election after a random silence of the leader, between the minimum and this."),
         .boolean(
             "cluster", "disable_auto_election", \.cluster.disableAutoElection,
             "true: only `wolfscale switchover` changes the leader. If the leader fails, writes wait until it is back."),
