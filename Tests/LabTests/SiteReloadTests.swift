@@ -19,24 +19,39 @@ extension BridgeTests {
         workload.start()
         defer { workload.stop() }
         try lab.agentB.start(.join("127.0.0.1:\(try #require(lab.lines.first).port)"))
-        var cutAt: [UInt64] = []
-        while cutAt.count < 2 {
-            let least = (cutAt.last ?? 0) + 300_000
-            cutAt.append(
-                try Lab.eventually("the copy goes on after \(cutAt.count) cuts", every: .milliseconds(20)) {
-                    let answer = try lab.agentB.http("GET", "/bridge/reload")
-                    let status = try JSONSerialization.jsonObject(with: answer.body) as? [String: Any] ?? [:]
-                    let received = (status["received_bytes"] as? NSNumber)?.uint64Value ?? 0
-                    return received > least ? received : nil
-                })
+        func reload() throws -> (state: String, step: String, receivedBytes: UInt64) {
+            let answer = try lab.agentB.http("GET", "/bridge/reload")
+            let status = try JSONSerialization.jsonObject(with: answer.body) as? [String: Any] ?? [:]
+            return (
+                status["state"] as? String ?? "", status["step"] as? String ?? "",
+                (status["received_bytes"] as? NSNumber)?.uint64Value ?? 0
+            )
+        }
+        var cutAt: UInt64 = 0
+        for cuts in 0..<2 {
+            cutAt = try Lab.eventually("the copy goes on after \(cuts) cuts", every: .milliseconds(20)) {
+                let now = try reload()
+                return now.receivedBytes > cutAt + 300_000 || now.state == "finished" ? now.receivedBytes : nil
+            }
             for line in lab.lines { line.cut() }
         }
+        // The line is down once more when all data has come, and only the leader has yet to hear of it.
+        try Lab.eventually("the copy is whole", every: .milliseconds(2)) {
+            let now = try reload()
+            return now.step == "finishing" || now.state == "finished"
+        }
+        for line in lab.lines {
+            line.setRefusing(true)
+            line.cut()
+        }
+        try Lab.eventually("the last step has met the cut, or was before it") { try reload().step != "finishing" }
+        for line in lab.lines { line.setRefusing(false) }
         try lab.waitUntil(lab.agentB, is: "replica")
         workload.stop()
         try lab.waitUntilEqualPositions(from: lab.a)
         #expect(try lab.requireEqual() > 20_000)
         let log = lab.tail(lab.agentB, lines: 10_000)
-        #expect(log.components(separatedBy: "loading the other site's data").count == 2, "it began once")
+        #expect(log.components(separatedBy: "loading the other site's data").count == 2, "it began once:\n\(log)")
         for node in lab.b.nodes {
             let session = try node.administrator()
             defer { session.close() }

@@ -52,9 +52,11 @@ final class SiteCopyServer {
         guard request.offset == 0 else {
             throw KeeperError.wrongState("the agent was restarted during the copy, which begins again")
         }
-        donors.removeValue(forKey: id)?.close()
         try await prepare()
         let endpoint = try await quietest()
+        // The line may have been cut meanwhile, and the same copy asked for again. Two snapshots must never share an id.
+        if let donor = donors[id], donor.id == request.id { return donor }
+        donors.removeValue(forKey: id)?.close()
         let logger = logger
         logger.notice("sending this site's data to \(id)", metadata: ["node": "\(endpoint.name)"])
         let new = try SiteCopyDonor(id: request.id, from: bridge.login(to: endpoint), in: directory) { failure in

@@ -134,14 +134,14 @@ final class SiteReload: NodePart {
         try await awaitLeader()
         if context.isLeftBehind || consensus.raft.divergedAt != nil { try await context.beginLogAnew() }
         try await cluster.begin(above: lastOwnSequence(cluster))
-        try await setGalera(cluster.identity(accepting: nil))
+        try await setGalera(cluster.identity(accepting: nil), waits: true)
         let position = try await fetch(from: other, into: cluster)
         status.step = "waiting for the log"
         try await awaitLog(position)
         status.step = "finishing"
         // Before anything is fed: what the copy itself wrote is this cluster's own.
         let last = try await cluster.lastWrite()
-        try await setGalera(cluster.identity(accepting: last))
+        try await setGalera(cluster.identity(accepting: last), waits: true)
         try await cluster.finish(at: position, domains: bridge.domains, with: last)
         bridge.retry()
         logger.notice("the other site's data is loaded", metadata: ["position": "\(position)"])
@@ -219,7 +219,9 @@ final class SiteReload: NodePart {
     }
 
     /// Has the membership say what this site's cluster is and holds. Returns when that is known here.
-    func setGalera(_ galera: GaleraIdentity) async throws {
+    ///
+    /// - Parameter waits: For a line or a leader that is away, instead of failing.
+    func setGalera(_ galera: GaleraIdentity, waits: Bool = false) async throws {
         let taken = consensus.raft.membership.members.first {
             $0.number != identity.number && $0.galera?.stateID == galera.stateID
         }
@@ -227,16 +229,33 @@ final class SiteReload: NodePart {
             throw AgentError(
                 "\(taken.id) stands beside the same Galera cluster (\(galera.stateID)); correct [[galera.endpoint]]")
         }
+        let step = status.step
+        while let obstacle = try await announce(galera) {
+            guard waits else { throw AgentError(obstacle) }
+            status.step = "waiting for the leader: \(obstacle)"
+            try await Task.sleep(for: .milliseconds(300))
+        }
+        status.step = step
+        bridge.site.expected = galera
+    }
+
+    /// - Returns: nil when this node's membership has it, else a reason that can pass.
+    private func announce(_ galera: GaleraIdentity) async throws -> String? {
         guard var own = consensus.raft.membership[identity.number] else { throw AgentError("this node is no member") }
         own.galera = galera
-        let answer = try await context.askLeader(.readdress(own)).get()
-        guard case .done = answer else { throw AgentError("the leader answers \(answer)") }
+        switch await context.askLeader(.readdress(own)) {
+        case .success(.done): break
+        case .success(.refused(let reason)): throw AgentError("the leader refuses: \(reason)")
+        case .success(.tryLater(let reason)): return reason
+        case .success: return "the leader has changed"
+        case .failure(let error): return "\(error)"
+        }
         let deadline = ContinuousClock.now + .seconds(30)
         while consensus.raft.membership[identity.number]?.galera != galera {
-            guard ContinuousClock.now < deadline else { throw AgentError("the new membership has not arrived") }
+            guard ContinuousClock.now < deadline else { return "the new membership has not arrived" }
             try await Task.sleep(for: .milliseconds(20))
         }
-        bridge.site.expected = galera
+        return nil
     }
 
     // MARK: The line
@@ -255,14 +274,9 @@ final class SiteReload: NodePart {
         while !intake.isComplete {
             try Task.checkCancellation()
             let reader = CopyChannelReader()
-            do {
-                let channel = try await context.network.openTunnel(
-                    to: other.number, on: MultiThreadedEventLoopGroup.singleton.next(), for: .copy,
-                    initializer: { $0.pipeline.addHandler(reader) }, opened: { _, _ in }
-                ).get()
+            let request = try SiteCopyRequest(id: id, offset: intake.receivedBytes).message()
+            if let channel = await send(request, to: other, answeredTo: reader) {
                 defer { channel.close(promise: nil) }
-                let request = try SiteCopyRequest(id: id, offset: intake.receivedBytes).message()
-                try await channel.writeAndFlush(ByteBuffer(bytes: request))
                 status.step = "copying"
                 let progress = Task { [weak self] in
                     while !Task.isCancelled {
@@ -276,9 +290,6 @@ final class SiteReload: NodePart {
                 } onCancel: {
                     channel.close(promise: nil)
                 }
-            } catch let error as PeerNetworkError {
-                status.step = "waiting for the line"
-                logger.debug("the copy waits for the line", metadata: ["error": "\(error)"])
             }
             show(intake)
             if !intake.isComplete { try await Task.sleep(for: .milliseconds(300)) }
@@ -286,6 +297,25 @@ final class SiteReload: NodePart {
         status.leftOut = writer.leftOut
         guard let beginning = intake.beginning else { throw AgentError("the copy had no beginning") }
         return beginning.position.position
+    }
+
+    /// - Returns: nil while the line is down.
+    private func send(_ request: [UInt8], to other: Member, answeredTo reader: CopyChannelReader) async -> (
+        any Channel
+    )? {
+        do {
+            let channel = try await context.network.openTunnel(
+                to: other.number, on: MultiThreadedEventLoopGroup.singleton.next(), for: .copy,
+                initializer: { $0.pipeline.addHandler(reader) }, opened: { _, _ in }
+            ).get()
+            // If that fails, the channel is closed, and its reader hears of it.
+            channel.writeAndFlush(ByteBuffer(bytes: request), promise: nil)
+            return channel
+        } catch {
+            status.step = "waiting for the line"
+            logger.debug("the copy waits for the line", metadata: ["error": "\(error)"])
+            return nil
+        }
     }
 
     private func show(_ intake: SiteCopyIntake) {
