@@ -62,7 +62,9 @@ public final class BinlogServer: @unchecked Sendable {  // all state is confined
     public let configuration: Configuration
     public let eventLoop: any EventLoop
     /// What replicas log in with now. Those that have logged in stay; see ``disconnectAll()``.
-    public var credentials: Credentials
+    public var credentials: Credentials { didSet { expectsOldLoginUntil = .now() + .seconds(5) } }
+    /// A replica whose login was ended tries it again until it is stopped.
+    private(set) var expectsOldLoginUntil = NIODeadline.distantPast
     weak var delegate: (any BinlogServerDelegate)?
     private var listener: (any Channel)?
     private var connections: [UInt32: ReplicaConnection] = [:]

@@ -107,7 +107,9 @@ final class ReplicaConnection: ChannelInboundHandler {
             state = .commands(ReplicaCommands(serverID: server.configuration.serverID))
             sendOK(after: sequence)
         case .refused(let error):
-            server.configuration.logger.warning("the relay refuses a login: \(error)")
+            let isExpected = NIODeadline.now() < server.expectsOldLoginUntil
+            server.configuration.logger.log(
+                level: isExpected ? .debug : .warning, "the relay refuses a login: \(error)")
             sendError(error, after: sequence)
             close()
         }
