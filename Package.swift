@@ -92,14 +92,8 @@ let package = Package(
             swiftSettings: strict),
         .target(name: "Probes", dependencies: ["ClusterCore", "MariaDBClient", logging], swiftSettings: strict),
 
-        // Keeps databases in the state that they must be in.
-        .target(
-            name: "Keeper",
-            dependencies: [
-                "CCurl", "CLinux", "CZstd", "ClusterCore", "MariaDBClient", "Probes", "Statements", nioCore,
-                "Cryptography",
-            ],
-            swiftSettings: strict),
+        // Reads, writes and sums the rows of tables, by SQL.
+        .target(name: "Tables", dependencies: ["ClusterCore", "MariaDBClient"], swiftSettings: strict),
 
         // What applications talk to.
         .target(name: "Statements", swiftSettings: strict),
@@ -122,19 +116,33 @@ let package = Package(
             ],
             swiftSettings: strict),
 
+        // What all parts of a running node share: its configuration, its log, and the other members.
+        .target(
+            name: "NodeRuntime",
+            dependencies: [
+                "API", "CLinux", "CSQLite", "ClusterCore", "MariaDBClient", "MariaDBWire", "Probes", "Proxy",
+                "ReplicatedLog", "Statements", "Tables", "WANLink", deques, logging, nioCore, nioPosix, nioSSL,
+                .product(name: "TOMLKit", package: "TOMLKit"),
+            ],
+            swiftSettings: strict),
+
+        // Keeps a database, or a Galera site, in its role.
+        .target(name: "Keeper", dependencies: ["NodeRuntime", "CZstd"], swiftSettings: strict),
+
+        // What else a node does with its database. They do not import each other.
+        .target(name: "Backups", dependencies: ["Keeper", "CCurl"], swiftSettings: strict),
+        .target(name: "Importer", dependencies: ["Keeper"], swiftSettings: strict),
+        .target(name: "Verification", dependencies: ["Keeper"], swiftSettings: strict),
+
         // The executable `wolfscale`.
         .executableTarget(
             name: "Agent",
             dependencies: [
-                "Channels", "ClusterCore", "ReplicatedLog", "MariaDBWire", "MariaDBClient", "WANLink", "Probes",
-                "API", "Keeper", "Proxy", "Statements", "CLinux", "CSQLite",
-                deques, nioCore, nioPosix, nioSSL,
-                logging,
+                "Keeper", "Backups", "Importer", "Verification",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
                 .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
                 .product(name: "UnixSignals", package: "swift-service-lifecycle"),
                 .product(name: "NIOHTTP1", package: "swift-nio"),
-                .product(name: "TOMLKit", package: "TOMLKit"),
             ],
             swiftSettings: strict),
 
@@ -184,15 +192,13 @@ let package = Package(
         .testTarget(
             name: "ProbesTests", dependencies: ["Probes", "ClusterCore", "MariaDBClient", "LabSupport"],
             swiftSettings: strict),
-        .testTarget(
-            name: "KeeperTests", dependencies: ["Keeper", "ClusterCore", "LabSupport", "Probes", nioCore],
-            swiftSettings: strict),
-        .testTarget(
-            name: "AgentTests",
-            dependencies: [
-                "Agent", "ClusterCore", "Keeper", "LabSupport", "Probes", "ReplicatedLog", nioCore,
-            ],
-            swiftSettings: waiting),
+        .testTarget(name: "TablesTests", dependencies: ["Tables"], swiftSettings: waiting),
+        .testTarget(name: "NodeRuntimeTests", dependencies: ["NodeRuntime"], swiftSettings: waiting),
+        .testTarget(name: "KeeperTests", dependencies: ["Keeper", "LabSupport"], swiftSettings: waiting),
+        .testTarget(name: "BackupsTests", dependencies: ["Backups", "LabSupport"], swiftSettings: waiting),
+        .testTarget(name: "ImporterTests", dependencies: ["Importer"], swiftSettings: waiting),
+        .testTarget(name: "VerificationTests", dependencies: ["Verification"], swiftSettings: waiting),
+        .testTarget(name: "AgentTests", dependencies: ["Agent", "LabSupport"], swiftSettings: waiting),
         .testTarget(
             name: "LabTests", dependencies: ["LabSupport", "MariaDBClient", "ClusterCore"],
             exclude: ["Clients", "Corpus/statements.sql"], swiftSettings: waiting),

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Fails if folders of the module Agent use each other in a circle, or if a module imports one that it does not depend on.
+"""Fails if folders of a module use each other in a circle, or if a module imports one that it does not depend on.
 
 SwiftPM refuses circles between modules. Within one, a folder uses another if it names a type that is declared there.
   scripts/structure.py [--show]    --show also prints the folders from the bottom up
@@ -13,14 +13,15 @@ import subprocess
 import sys
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
-AGENT = ROOT / "Sources/Agent"
+LAYERED = ["NodeRuntime", "Keeper", "Backups", "Agent"]
 PROSE = re.compile(r'""".*?"""|"(?:\\.|[^"\\\n])*"|//[^\n]*', re.S)
-DECLARATION = r"(?:@\w+ )*(?:final |indirect )?(?:class|struct|enum|protocol|actor|typealias) (\w+)"
+DECLARATION = r"(?:@\w+ )*(?:package )?(?:final |indirect )?(?:class|struct|enum|protocol|actor|typealias) (\w+)"
 
 
-def uses_between_folders():
+def uses_between_folders(module):
     """folder -> folder that it uses -> the places where it does."""
-    files = {path.relative_to(AGENT): PROSE.sub("", path.read_text()) for path in sorted(AGENT.rglob("*.swift"))}
+    top = ROOT / "Sources" / module
+    files = {path.relative_to(top): PROSE.sub("", path.read_text()) for path in sorted(top.rglob("*.swift"))}
     homes = {name: str(path.parent) for path, code in files.items() for name in re.findall("(?m)^" + DECLARATION, code)}
     uses = {str(path.parent): collections.defaultdict(list) for path in files}
     for path, code in files.items():
@@ -31,17 +32,17 @@ def uses_between_folders():
     return uses
 
 
-def circles():
-    uses = uses_between_folders()
+def circles(module):
+    uses = uses_between_folders(module)
     try:
         order = list(graphlib.TopologicalSorter(uses).static_order())
     except graphlib.CycleError as error:
         circle = error.args[1][::-1]
         steps = [f"  {a} -> {b}: {', '.join(uses[a][b][:3])}" for a, b in zip(circle, circle[1:])]
-        return ["these folders of Sources/Agent use each other in a circle; move what they share downwards:", *steps]
+        return [f"these folders of Sources/{module} use each other in a circle; move what they share downwards:", *steps]
     if "--show" in sys.argv:
         for folder in order:
-            print(f"{folder}: {' '.join(sorted(uses[folder]))}")
+            print(f"{module}/{folder}: {' '.join(sorted(uses[folder]))}")
     return []
 
 
@@ -63,4 +64,4 @@ def stray_imports():
 
 
 if __name__ == "__main__":
-    sys.exit("\n".join(circles() + stray_imports()) or None)
+    sys.exit("\n".join([line for module in LAYERED for line in circles(module)] + stray_imports()) or None)

@@ -1,4 +1,5 @@
 import ArgumentParser
+import NodeRuntime
 
 @main
 struct Wolfscale: AsyncParsableCommand {

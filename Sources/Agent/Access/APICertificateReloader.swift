@@ -3,6 +3,7 @@ import Foundation
 import Logging
 import NIOCore
 import NIOPosix
+import NodeRuntime
 
 /// Takes the HTTP API's certificate, and whom its clients believe, anew when their files change.
 @NodeLoop

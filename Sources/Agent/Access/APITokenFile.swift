@@ -1,5 +1,6 @@
 import API
 import Foundation
+import NodeRuntime
 
 #if canImport(Glibc)
     import CoreFoundation

@@ -4,6 +4,7 @@ import Foundation
 import Logging
 import NIOCore
 import NIOPosix
+import NodeRuntime
 import WANLink
 
 /// Keeps the API's tokens the same on all members, without a leader: each report says what its sender knows in one fingerprint, and who

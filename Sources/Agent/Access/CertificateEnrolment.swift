@@ -3,6 +3,7 @@ import Foundation
 import Logging
 import NIOCore
 import NIOPosix
+import NodeRuntime
 import WANLink
 
 /// Gives certificates to nodes that come with a token, where the CA's key is.

@@ -1,4 +1,5 @@
 import Foundation
+import NodeRuntime
 import WANLink
 
 /// When somebody must be told that certificates end.

@@ -1,4 +1,5 @@
 import Foundation
+import NodeRuntime
 import WANLink
 
 /// Files for the agent's user: in a folder that is made if need be, never in the place of others unless that is said.

@@ -4,6 +4,7 @@ import Foundation
 import Logging
 import NIOCore
 import NIOPosix
+import NodeRuntime
 import WANLink
 
 /// Keeps the certificates of a running node: takes new files without a restart, renews its own, closes lines whose certificates have

@@ -2,6 +2,7 @@ import Foundation
 import Logging
 import NIOCore
 import NIOPosix
+import NodeRuntime
 import WANLink
 
 /// Gets this node's next certificate, from the member that has the CA's key.

@@ -1,6 +1,7 @@
 import Foundation
 import Logging
 import NIOCore
+import NodeRuntime
 import WANLink
 
 /// Gets this node its first certificate: makes a key, asks the node that gave the token, and keeps what it answers. The key

@@ -1,4 +1,5 @@
 import Foundation
+import NodeRuntime
 import WANLink
 
 /// Tells one state of a file from another.

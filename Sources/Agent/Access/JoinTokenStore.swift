@@ -1,4 +1,5 @@
 import Foundation
+import NodeRuntime
 import Synchronization
 import WANLink
 

@@ -2,6 +2,7 @@ import API
 import ClusterCore
 import Foundation
 import Logging
+import NodeRuntime
 import ReplicatedLog
 import WANLink
 

@@ -1,4 +1,5 @@
 import Foundation
+import NodeRuntime
 import WANLink
 
 /// Reads the files for TLS and says which of them is wrong, and how to fix it.

@@ -3,6 +3,7 @@ import Foundation
 import Glibc
 import Keeper
 import MariaDBClient
+import NodeRuntime
 import Probes
 
 /// A MariaDB server that runs on this host without an agent.

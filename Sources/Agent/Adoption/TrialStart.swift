@@ -1,7 +1,9 @@
+import Backups
 import ClusterCore
 import Foundation
 import Glibc
 import Keeper
+import NodeRuntime
 
 /// Starts a server on an empty database with the settings that another one is about to get, as the user that will run it. So whatever
 /// keeps it from starting is known before the old server is stopped: a plugin that is not loaded, a key file that the user may not read.

@@ -4,6 +4,7 @@ import Logging
 import MariaDBClient
 import NIOCore
 import NIOPosix
+import NodeRuntime
 import Proxy
 import ReplicatedLog
 import WANLink

@@ -1,10 +1,12 @@
 import API
 import ClusterCore
 import Foundation
+import Keeper
 import Logging
 import MariaDBWire
 import NIOCore
 import NIOPosix
+import NodeRuntime
 import Proxy
 import ReplicatedLog
 import WANLink

@@ -1,7 +1,9 @@
 import ClusterCore
 import Foundation
+import Keeper
 import Logging
 import NIOCore
+import NodeRuntime
 import ReplicatedLog
 import WANLink
 

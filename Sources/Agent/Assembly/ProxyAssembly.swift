@@ -1,10 +1,12 @@
 import API
 import ClusterCore
 import Foundation
+import Keeper
 import Logging
 import MariaDBClient
 import NIOCore
 import NIOPosix
+import NodeRuntime
 import Probes
 import Proxy
 import ReplicatedLog

@@ -5,6 +5,7 @@ import MariaDBClient
 import MariaDBWire
 import NIOCore
 import NIOPosix
+import NodeRuntime
 import ReplicatedLog
 import ServiceLifecycle
 import UnixSignals

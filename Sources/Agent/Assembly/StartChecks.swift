@@ -1,5 +1,7 @@
 import ClusterCore
+import Keeper
 import MariaDBClient
+import NodeRuntime
 import Probes
 import WANLink
 

@@ -1,4 +1,5 @@
 import API
+import NodeRuntime
 
 /// Whether the HTTP API's certificate and tokens can be used.
 struct APIChecks {

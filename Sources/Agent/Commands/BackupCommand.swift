@@ -1,10 +1,11 @@
 import API
 import ArgumentParser
+import Backups
 import ClusterCore
 import Foundation
-import Keeper
 import Logging
 import MariaDBClient
+import NodeRuntime
 
 struct BackupCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

@@ -1,6 +1,8 @@
 import ArgumentParser
 import ClusterCore
 import Foundation
+import Keeper
+import NodeRuntime
 
 extension BridgeCommand {
     struct Prepare: ParsableCommand {

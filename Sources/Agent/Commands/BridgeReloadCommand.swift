@@ -1,6 +1,7 @@
 import API
 import ArgumentParser
 import Foundation
+import NodeRuntime
 
 extension BridgeCommand {
     struct Reload: AsyncParsableCommand {

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Foundation
+import NodeRuntime
 import WANLink
 
 struct CertInitCommand: ParsableCommand {

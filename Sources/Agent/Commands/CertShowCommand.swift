@@ -1,6 +1,7 @@
 import ArgumentParser
 import ClusterCore
 import Foundation
+import NodeRuntime
 import WANLink
 
 struct CertShowCommand: ParsableCommand {

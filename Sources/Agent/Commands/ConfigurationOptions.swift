@@ -1,5 +1,6 @@
 import ArgumentParser
 import Foundation
+import NodeRuntime
 
 /// `--config`, which every command takes.
 struct ConfigurationOptions: ParsableArguments {

@@ -1,6 +1,7 @@
 import API
 import ArgumentParser
 import Foundation
+import NodeRuntime
 
 struct ImportCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

@@ -2,6 +2,7 @@ import ArgumentParser
 import Foundation
 import Glibc
 import Keeper
+import NodeRuntime
 
 struct InitCommand: ParsableCommand {
     static let configuration = CommandConfiguration(

@@ -1,6 +1,9 @@
+import Backups
 import ClusterCore
 import Foundation
+import Keeper
 import MariaDBClient
+import NodeRuntime
 import Probes
 import WANLink
 

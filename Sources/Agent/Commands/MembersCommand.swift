@@ -2,6 +2,8 @@ import API
 import ArgumentParser
 import ClusterCore
 import Foundation
+import Keeper
+import NodeRuntime
 
 struct MembersCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

@@ -1,6 +1,7 @@
 import API
 import ClusterCore
 import Foundation
+import NodeRuntime
 import Probes
 
 /// What a host and its cluster lack for real data, each with its remedy. docs/production.md has the same list with more words.

@@ -1,4 +1,5 @@
 import ArgumentParser
+import NodeRuntime
 import WANLink
 
 struct ProxyCommand: AsyncParsableCommand {

@@ -4,6 +4,7 @@ import Foundation
 import Glibc
 import Keeper
 import Logging
+import NodeRuntime
 import ReplicatedLog
 
 struct ReleaseCommand: ParsableCommand {

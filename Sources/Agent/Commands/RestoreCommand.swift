@@ -1,9 +1,10 @@
 import ArgumentParser
+import Backups
 import ClusterCore
 import Foundation
-import Keeper
 import Logging
 import MariaDBClient
+import NodeRuntime
 
 struct RestoreCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

@@ -1,6 +1,7 @@
 import ArgumentParser
 import Foundation
 import Logging
+import NodeRuntime
 import WANLink
 
 struct StartCommand: AsyncParsableCommand {

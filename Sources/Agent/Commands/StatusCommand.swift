@@ -2,6 +2,7 @@ import API
 import ArgumentParser
 import ClusterCore
 import Foundation
+import NodeRuntime
 
 struct StatusCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

@@ -1,4 +1,5 @@
 import Foundation
+import NodeRuntime
 import WANLink
 
 /// Whether the certificates that the configuration asks for can be used.

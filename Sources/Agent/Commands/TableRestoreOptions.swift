@@ -1,9 +1,10 @@
 import ArgumentParser
+import Backups
 import ClusterCore
 import Foundation
-import Keeper
 import Logging
 import MariaDBClient
+import NodeRuntime
 import Probes
 
 /// `restore --table` and `restore --schema`: puts tables as they were beside the live ones.

@@ -1,6 +1,7 @@
 import API
 import ArgumentParser
 import Foundation
+import NodeRuntime
 
 struct TokenCommand: ParsableCommand {
     static let configuration = CommandConfiguration(

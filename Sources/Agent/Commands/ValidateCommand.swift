@@ -1,5 +1,7 @@
 import ArgumentParser
 import Foundation
+import Keeper
+import NodeRuntime
 
 struct ValidateCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

@@ -3,6 +3,7 @@ import ArgumentParser
 import Dispatch
 import Foundation
 import Glibc
+import NodeRuntime
 import Synchronization
 
 struct VerifyCommand: AsyncParsableCommand {

@@ -2,6 +2,7 @@ import API
 import ClusterCore
 import Logging
 import NIOCore
+import NodeRuntime
 import Probes
 import ReplicatedLog
 import WANLink
@@ -177,14 +178,7 @@ extension CatchUp {
     /// `12,345 entries (512 MB) to go at 11 MB/s, about 46 s`
     var description: String {
         let rate = bytesPerSecond >= 10 << 20 ? "\(bytesPerSecond >> 20) MB/s" : "\(bytesPerSecond >> 10) KB/s"
-        let eta = etaSeconds.map { ", about \(Self.time($0))" } ?? ""
+        let eta = etaSeconds.map { ", about \(roughTime(seconds: $0))" } ?? ""
         return "\(entriesLeft) entries (\(bytesLeft >> 20) MB) to go at \(rate)\(eta)"
-    }
-
-    static func time(_ seconds: Double) -> String {
-        let whole = Int(min(max(seconds, 0), 1e9).rounded(.up))
-        if whole < 120 { return "\(whole) s" }
-        if whole < 7_200 { return "\(whole / 60) min" }
-        return "\(whole / 3_600) h \(whole % 3_600 / 60) min"
     }
 }

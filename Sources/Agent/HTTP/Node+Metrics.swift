@@ -1,6 +1,9 @@
 import API
+import Backups
 import ClusterCore
 import Foundation
+import Keeper
+import NodeRuntime
 import Probes
 import ReplicatedLog
 import WANLink

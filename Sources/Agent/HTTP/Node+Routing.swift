@@ -1,7 +1,9 @@
 import API
 import ClusterCore
 import Foundation
+import Keeper
 import MariaDBClient
+import NodeRuntime
 import Probes
 import ReplicatedLog
 

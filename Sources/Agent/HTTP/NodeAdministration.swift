@@ -1,8 +1,13 @@
 import API
+import Backups
 import ClusterCore
 import Foundation
+import Importer
+import Keeper
 import NIOCore
+import NodeRuntime
 import ReplicatedLog
+import Verification
 import WANLink
 
 /// What the HTTP API changes in the cluster.

@@ -1,6 +1,7 @@
 import API
+import Backups
 import Foundation
-import Keeper
+import NodeRuntime
 import Probes
 
 /// What `GET /metrics` says of the backups, and of the comparison of the members' rows.

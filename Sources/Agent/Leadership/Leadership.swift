@@ -2,6 +2,7 @@ import API
 import ClusterCore
 import Logging
 import NIOCore
+import NodeRuntime
 import ReplicatedLog
 import WANLink
 

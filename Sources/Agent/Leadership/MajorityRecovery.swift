@@ -3,6 +3,7 @@ import ClusterCore
 import Foundation
 import Logging
 import NIOCore
+import NodeRuntime
 import ReplicatedLog
 
 /// Going on without a majority, when most hosts are lost. Confirmed writes that only they had are missing then, so a person has to say

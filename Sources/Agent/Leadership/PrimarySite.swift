@@ -1,6 +1,7 @@
 import API
 import ClusterCore
 import Logging
+import NodeRuntime
 import ReplicatedLog
 
 /// How the last move to another site went.

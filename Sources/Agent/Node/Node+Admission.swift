@@ -1,8 +1,11 @@
 import API
 import ClusterCore
+import Keeper
 import NIOCore
+import NodeRuntime
 import Proxy
 import ReplicatedLog
+import Verification
 import WANLink
 
 /// Who may connect, and who may ask for what.

@@ -1,5 +1,6 @@
 import API
 import ClusterCore
+import NodeRuntime
 import Probes
 import ReplicatedLog
 import WANLink

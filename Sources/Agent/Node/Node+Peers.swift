@@ -1,8 +1,12 @@
 import API
+import Backups
 import ClusterCore
+import Keeper
 import Logging
 import NIOCore
+import NodeRuntime
 import ReplicatedLog
+import Verification
 import WANLink
 
 /// What the links to the other members say.
@@ -56,12 +60,18 @@ extension Node: NodeSpeaker {
     var ownReport: PeerReport {
         let raft = consensus.raft
         var report = PeerReport(
-            applied: served.appliedLSN, last: raft.last, database: served.state, mayLead: raft.mayLead, term: raft.term,
-            lagSeconds: served.lagSeconds, tokens: credentials.apiTokens.fingerprint,
-            membership: consensus.replica.membershipLSN, condition: condition, lastTerm: raft.log.lastTerm,
-            eraStart: eraStart, traffic: ownTraffic,
-            software: MemberSoftware(agent: AgentVersion.text, mode: served.status.mode),
-            apiByLink: configuration.apiSocket != nil, renewedKeys: context.removedMembers.renewed)
+            applied: served.appliedLSN, last: raft.last, database: served.state, mayLead: raft.mayLead)
+        report.term = raft.term
+        report.lastTerm = raft.log.lastTerm
+        report.eraStart = eraStart
+        report.membership = consensus.replica.membershipLSN
+        report.lagSeconds = served.lagSeconds
+        report.condition = condition
+        report.traffic = ownTraffic
+        report.software = MemberSoftware(agent: AgentVersion.text, mode: served.status.mode)
+        report.tokens = credentials.apiTokens.fingerprint
+        report.apiByLink = configuration.apiSocket != nil
+        report.renewedKeys = context.removedMembers.renewed
         story.fill(&report)
         report.logAgeSeconds = raft.completeAsOf.map {
             (Consensus.now.duration(since: $0) / .milliseconds(100)).rounded() / 10

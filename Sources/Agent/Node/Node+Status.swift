@@ -1,9 +1,13 @@
 import API
+import Backups
 import ClusterCore
 import Foundation
+import Keeper
 import Logging
+import NodeRuntime
 import Probes
 import ReplicatedLog
+import Verification
 import WANLink
 
 /// What the node says of itself and of its cluster.

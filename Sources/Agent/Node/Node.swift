@@ -1,9 +1,12 @@
 import API
+import Backups
 import ClusterCore
 import Foundation
+import Keeper
 import Logging
 import MariaDBWire
 import NIOCore
+import NodeRuntime
 import Proxy
 import ReplicatedLog
 import WANLink

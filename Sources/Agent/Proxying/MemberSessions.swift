@@ -1,4 +1,5 @@
 import ClusterCore
+import NodeRuntime
 import Proxy
 import ReplicatedLog
 

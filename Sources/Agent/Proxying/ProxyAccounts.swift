@@ -1,5 +1,6 @@
 import Foundation
 import MariaDBClient
+import NodeRuntime
 import Proxy
 
 /// Reads accounts from the local database for the proxy's logins.

@@ -1,5 +1,6 @@
 import Foundation
 import NIOCore
+import NodeRuntime
 import Proxy
 import WANLink
 

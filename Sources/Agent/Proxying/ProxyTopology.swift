@@ -1,6 +1,7 @@
 import API
 import ClusterCore
 import NIOCore
+import NodeRuntime
 import Probes
 import Proxy
 import ReplicatedLog

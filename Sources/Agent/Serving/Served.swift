@@ -1,8 +1,11 @@
 import API
 import ClusterCore
 import Foundation
+import Keeper
+import NodeRuntime
 import Proxy
 import ReplicatedLog
+import Verification
 import WANLink
 
 /// What a node serves: a database of its own, a Galera site, or nothing.
@@ -40,17 +43,6 @@ protocol Served: LogApplier {
     var writableAddress: BackendAddress? { get }
     var readableAddress: (address: BackendAddress, secondsBehind: Int)? { get }
 }
-
-/// `wolfscale verify`.
-@NodeLoop
-protocol RowComparison: AnyObject, Sendable {
-    var status: VerificationStatus { get }
-    func begin(_ request: VerificationRequest) throws(AdministrationError) -> VerificationStatus
-    func cancel() -> VerificationStatus
-}
-
-extension Verification: RowComparison {}
-extension BridgeVerification: RowComparison {}
 
 /// Why a member does not do its job, what the agent is doing about it, and what a person can do.
 struct MemberProblem {

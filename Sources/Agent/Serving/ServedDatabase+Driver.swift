@@ -3,6 +3,7 @@ import Foundation
 import Keeper
 import Logging
 import MariaDBWire
+import NodeRuntime
 import Probes
 import ReplicatedLog
 

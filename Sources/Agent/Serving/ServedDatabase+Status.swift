@@ -1,8 +1,12 @@
 import API
 import ClusterCore
 import Foundation
+import Importer
+import Keeper
+import NodeRuntime
 import Probes
 import ReplicatedLog
+import Verification
 
 /// Says of this node's database why it does not do its job, what the agent is doing about it, and what a person can do.
 extension ServedDatabase {

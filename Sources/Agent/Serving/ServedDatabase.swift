@@ -1,13 +1,17 @@
 import API
+import Backups
 import ClusterCore
 import Foundation
+import Importer
 import Keeper
 import Logging
 import MariaDBClient
 import MariaDBWire
+import NodeRuntime
 import Probes
 import Proxy
 import ReplicatedLog
+import Verification
 import WANLink
 
 /// A member's own database, and everything that is done with it.

@@ -1,8 +1,10 @@
 import API
 import ClusterCore
 import Foundation
+import Keeper
 import Logging
 import NIOCore
+import NodeRuntime
 import Probes
 import ReplicatedLog
 

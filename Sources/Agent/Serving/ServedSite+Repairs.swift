@@ -1,6 +1,8 @@
 import API
 import ClusterCore
+import Keeper
 import Logging
+import NodeRuntime
 import Probes
 import ReplicatedLog
 

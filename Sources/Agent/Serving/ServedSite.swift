@@ -1,10 +1,13 @@
 import API
 import ClusterCore
 import Foundation
+import Keeper
 import Logging
+import NodeRuntime
 import Probes
 import Proxy
 import ReplicatedLog
+import Verification
 import WANLink
 
 /// The Galera cluster at one site of a bridge, and everything that is done with it.

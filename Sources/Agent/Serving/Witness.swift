@@ -1,9 +1,12 @@
 import API
 import ClusterCore
 import Foundation
+import Keeper
 import Logging
+import NodeRuntime
 import Proxy
 import ReplicatedLog
+import Verification
 import WANLink
 
 /// Has a vote and a log, and no database.

@@ -5,6 +5,7 @@ import Logging
 import NIOCore
 import NIOHTTP1
 import NIOPosix
+import NodeRuntime
 import Proxy
 import ServiceLifecycle
 import Synchronization

@@ -3,6 +3,7 @@ import Logging
 import MariaDBClient
 import NIOCore
 import NIOPosix
+import NodeRuntime
 import Proxy
 import ServiceLifecycle
 import UnixSignals

@@ -1,4 +1,5 @@
 import MariaDBClient
+import NodeRuntime
 import Proxy
 import Synchronization
 

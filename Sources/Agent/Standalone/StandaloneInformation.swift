@@ -1,4 +1,5 @@
 import API
+import NodeRuntime
 import Probes
 import Proxy
 import WANLink

@@ -2,6 +2,7 @@ import API
 import Foundation
 import NIOCore
 import NIOHTTP1
+import NodeRuntime
 
 /// The HTTP API of the agent on this machine, as the commands use it.
 struct LocalAPI: Sendable {

@@ -1,6 +1,7 @@
 import API
 import ClusterCore
 import Foundation
+import NodeRuntime
 
 /// What `wolfscale upgrade next` does on one host. Every step looks first at what is, so it may be interrupted and run again.
 struct UpgradeStep {

@@ -3,8 +3,8 @@ import NIOCore
 
 /// Hands what arrives on a channel to a thread that reads it at its own pace. While that is behind, the channel is not read, so the
 /// sender waits.
-package final class CopyChannelReader: ChannelInboundHandler, ByteSource, @unchecked Sendable {
-    package typealias InboundIn = ByteBuffer
+final class CopyChannelReader: ChannelInboundHandler, ByteSource, @unchecked Sendable {
+    typealias InboundIn = ByteBuffer
 
     private let condition = NSCondition()
     // Under the condition:
@@ -15,9 +15,9 @@ package final class CopyChannelReader: ChannelInboundHandler, ByteSource, @unche
 
     private static let holdAboveBytes = 4 << 20
 
-    package init() {}
+    init() {}
 
-    package func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         var bytes = unwrapInboundIn(data)
         condition.lock()
         defer { condition.unlock() }
@@ -29,12 +29,12 @@ package final class CopyChannelReader: ChannelInboundHandler, ByteSource, @unche
         condition.signal()
     }
 
-    package func errorCaught(context: ChannelHandlerContext, error: any Error) {
+    func errorCaught(context: ChannelHandlerContext, error: any Error) {
         end("\(error)")
         context.close(promise: nil)
     }
 
-    package func channelInactive(context: ChannelHandlerContext) { end(nil) }
+    func channelInactive(context: ChannelHandlerContext) { end(nil) }
 
     private func end(_ reason: String?) {
         condition.lock()
@@ -51,7 +51,7 @@ package final class CopyChannelReader: ChannelInboundHandler, ByteSource, @unche
         }
     }
 
-    package func read(exactly count: Int) throws -> [UInt8] {
+    func read(exactly count: Int) throws -> [UInt8] {
         condition.lock()
         defer { condition.unlock() }
         while buffer.readableBytes < count, !isOver {

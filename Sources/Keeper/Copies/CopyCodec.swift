@@ -2,12 +2,12 @@ import CZstd
 import Foundation
 
 /// Writes ``CopyMessage``s as bytes, and reads them again. Data is compressed piece by piece.
-struct CopyCodec {
+package struct CopyCodec {
     /// The longest piece of data, before compression.
     static let pieceBytesMax = 1 << 20
     /// The longest payload that is believed.
     static let payloadBytesMax = 2 << 20
-    static let headerBytes = 5
+    package static let headerBytes = 5
     private static let level: Int32 = 1
 
     private enum Kind: UInt8 { case request = 1, begin, data, end, failed }
@@ -23,16 +23,16 @@ struct CopyCodec {
     }
 
     /// - Returns: the length of the payload that follows a header.
-    static func payloadLength(_ header: [UInt8]) throws(CopyError) -> Int {
+    package static func payloadLength(_ header: [UInt8]) throws(CopyError) -> Int {
         guard header.count == headerBytes, Kind(rawValue: header[0]) != nil else { throw unreadable }
         let length = header[1...].reduce(0) { $0 << 8 | Int($1) }
         guard length <= payloadBytesMax else { throw unreadable }
         return length
     }
 
-    static func isData(_ header: [UInt8]) -> Bool { header.first == Kind.data.rawValue }
+    package static func isData(_ header: [UInt8]) -> Bool { header.first == Kind.data.rawValue }
 
-    static func decode(_ header: [UInt8], _ payload: [UInt8]) throws(CopyError) -> CopyMessage {
+    package static func decode(_ header: [UInt8], _ payload: [UInt8]) throws(CopyError) -> CopyMessage {
         guard let kind = header.first.flatMap({ Kind(rawValue: $0) }) else { throw unreadable }
         do {
             switch kind {

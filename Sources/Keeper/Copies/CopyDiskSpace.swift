@@ -1,12 +1,12 @@
 /// How a copy fits on the disk of the database that it replaces.
-package enum CopyDiskSpace: Equatable, Sendable {
+enum CopyDiskSpace: Equatable, Sendable {
     /// The old database stays until the copy follows.
     case besideOld
     /// The old database has to go first.
     case insteadOfOld
 
     /// - Parameter folder: What the message names when there is no room.
-    package static func find(
+    static func find(
         dataBytes: UInt64, freeBytes: UInt64, oldBytes: UInt64, in folder: String
     ) throws(CopyError) -> CopyDiskSpace {
         // Preparing writes the log of the copy again, and MariaDB wants some room to start.

@@ -1,5 +1,6 @@
 import Foundation
 import Glibc
+import NodeRuntime
 import Probes
 import Synchronization
 
@@ -10,19 +11,19 @@ import Synchronization
 package final class CopyDonor: Sendable {
     package struct Source: Sendable {
         /// The program `mariadb-backup`.
-        package var program: String
+        var program: String
         /// Lets it log in.
-        package var optionFile: String
-        package var dataDirectory: String
+        var optionFile: String
+        var dataDirectory: String
         /// For the copy's log, and a leader's copy on its way.
-        package var workDirectory: String
-        package var version: String
+        var workDirectory: String
+        var version: String
         /// Whether clients write to this database.
-        package var isPrimary: Bool
+        var isPrimary: Bool
         /// Whether the copy goes to a file first, so that it never waits for who receives it.
-        package var isSpooled: Bool
+        var isSpooled: Bool
 
-        package init(
+        init(
             program: String, optionFile: String, dataDirectory: String, workDirectory: String, version: String,
             isPrimary: Bool
         ) {
@@ -47,10 +48,10 @@ package final class CopyDonor: Sendable {
     private static let niceness: CInt = 10
 
     /// - Parameter line: a connected socket to the receiver, which this closes in the end.
-    package init(over line: Descriptor) { self.line = line }
+    init(over line: Descriptor) { self.line = line }
 
     /// The receiver's request. Waits for it.
-    package func request() throws -> CopyRequest {
+    func request() throws -> CopyRequest {
         guard case .request(let request) = try CopyReader(line).next() else {
             throw CopyError("a member asks for a copy in a way that this release cannot read")
         }
@@ -58,7 +59,7 @@ package final class CopyDonor: Sendable {
     }
 
     /// Why a copy is made a second time.
-    package static let tablesChanged = CopyError(
+    static let tablesChanged = CopyError(
         "a table outside InnoDB was made, altered or dropped during the copy; the copy is made again")
     /// A longer list would not fit into a message.
     private static let listBytesMax = 1 << 20
@@ -66,7 +67,7 @@ package final class CopyDonor: Sendable {
     /// Sends the copy, and returns when all of it is on its way. Waits for minutes or hours.
     ///
     /// - Parameter acceptsChanges: Whether tables outside InnoDB may come and go meanwhile; if not, ``tablesChanged`` is thrown.
-    package func send(_ source: Source, as request: CopyRequest, acceptsChanges: Bool = false) throws {
+    func send(_ source: Source, as request: CopyRequest, acceptsChanges: Bool = false) throws {
         setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, Self.niceness)
         defer { line.close() }
         do {
@@ -110,7 +111,7 @@ package final class CopyDonor: Sendable {
     }
 
     /// Ends the copy, because the database has another part now.
-    package func cancel(_ reason: String) {
+    func cancel(_ reason: String) {
         state.withLock { state in
             state.cancelled = state.cancelled ?? reason
             if let child = state.child { kill(child, SIGKILL) }
@@ -118,7 +119,7 @@ package final class CopyDonor: Sendable {
     }
 
     /// Tells the receiver that there will be no copy.
-    package func refuse(_ reason: String) {
+    func refuse(_ reason: String) {
         defer { line.close() }
         do { try say(.failed(reason: reason)) } catch {
             // It is gone, and needs no answer.

@@ -17,9 +17,9 @@ package enum CopyMessage: Equatable, Sendable {
 
 package struct CopyRequest: Codable, Equatable, Sendable {
     /// The copy must hold the log through here.
-    package var through: LSN
+    var through: LSN
     /// At most so many bytes a second on the line; nil: as quickly as it goes.
-    package var bytesPerSecondMax: Int?
+    var bytesPerSecondMax: Int?
 
     package init(through: LSN, bytesPerSecondMax: Int? = nil) {
         self.through = through
@@ -34,9 +34,9 @@ package struct CopyBeginning: Codable, Equatable, Sendable {
     /// How large the donor's data directory is.
     package var dataBytes: UInt64
     /// Its MariaDB's version, as `@@version` has it.
-    package var version: String
+    var version: String
 
-    package init(dataBytes: UInt64, version: String) {
+    init(dataBytes: UInt64, version: String) {
         self.dataBytes = dataBytes
         self.version = version
     }
@@ -45,13 +45,13 @@ package struct CopyBeginning: Codable, Equatable, Sendable {
 package struct CopyEnd: Codable, Equatable, Sendable {
     /// Whether the donor took writes from clients. Its position is then in the copy's information file, else in its table of
     /// replication positions.
-    package var wasPrimary: Bool
+    var wasPrimary: Bool
     /// Tables that have no data file at the donor either; nil if that is not known.
-    package var withoutData: [String]?
+    var withoutData: [String]?
     /// What ``UpgradeMark`` says at the donor; `mariadb-backup` leaves that file out.
-    package var tables: String?
+    var tables: String?
 
-    package init(wasPrimary: Bool, withoutData: [String]? = nil, tables: String? = nil) {
+    init(wasPrimary: Bool, withoutData: [String]? = nil, tables: String? = nil) {
         self.wasPrimary = wasPrimary
         self.withoutData = withoutData
         self.tables = tables

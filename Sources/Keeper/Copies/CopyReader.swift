@@ -1,3 +1,5 @@
+import NodeRuntime
+
 /// Where bytes come from, for a thread that may wait.
 package protocol ByteSource {
     /// Exactly `count` bytes; fewer at the end.

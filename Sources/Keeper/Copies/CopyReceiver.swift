@@ -3,18 +3,19 @@ import ClusterCore
 import Dispatch
 import Foundation
 import Glibc
+import NodeRuntime
 import Probes
 import Synchronization
 
 /// Unpacks a copy that another member sends, and makes a data directory of it.
 package struct CopyReceiver: Sendable {
     /// Where the copy is made. Whatever is there is removed first.
-    package var directory: String
+    var directory: String
     /// The programs `mariadb-backup` and `mbstream`.
-    package var backupProgram: String
-    package var unpackProgram: String
+    var backupProgram: String
+    var unpackProgram: String
     /// For the messages of both.
-    package var log: String
+    var log: String
     /// Whether a copy with a table that has lost its data is refused. A backup is better than nothing.
     package var needsAllData = true
 
@@ -155,14 +156,14 @@ package struct CopyReceiver: Sendable {
     }
 
     /// What a data directory that was copied says of its position.
-    package enum Mark: Equatable, Sendable {
+    enum Mark: Equatable, Sendable {
         case position(GTIDPosition)
         /// The server itself knows, by `gtid_slave_pos`.
         case inTable
     }
 
     /// Nil in a directory that is no new copy.
-    package static func mark(in directory: String) -> Mark? {
+    static func mark(in directory: String) -> Mark? {
         guard let data = FileManager.default.contents(atPath: "\(directory)/\(markName)") else { return nil }
         let text = String(decoding: data, as: UTF8.self)
         return text.isEmpty ? .inTable : GTIDPosition(text).map { .position($0) }

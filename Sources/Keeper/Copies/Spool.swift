@@ -1,6 +1,7 @@
 import CLinux
 import Foundation
 import Glibc
+import NodeRuntime
 import Probes
 
 /// What lies between a program that writes and the line that it is sent on: a pipe, or a file when the program must not wait.

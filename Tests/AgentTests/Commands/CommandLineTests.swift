@@ -3,6 +3,7 @@ import Foundation
 import Testing
 
 @testable import Agent
+@testable import NodeRuntime
 
 @Suite struct CommandLineTests {
     private func refusal(_ arguments: [String]) -> String? {
@@ -55,7 +56,7 @@ import Testing
 
     @Test func anAgentThatDoesNotRunIsNamed() async throws {
         let configuration = try ConfigurationReader.read(
-            text: ConfigurationReaderTests.minimal + "[api]\nbind_address = \"127.0.0.1:1\"\n")
+            text: "[node]\nid = \"a\"\n[api]\nbind_address = \"127.0.0.1:1\"\n")
         let api = try LocalAPI(configuration)
         let failure = await #expect(throws: CommandFailure.self) { try await api.send(.get, "/status") }
         #expect(failure?.description.hasPrefix("no agent answers at http://127.0.0.1:1: is it running?") == true)
@@ -63,7 +64,7 @@ import Testing
 
     @Test func aSwitchedOffAPIIsNamed() throws {
         let configuration = try ConfigurationReader.read(
-            text: ConfigurationReaderTests.minimal + "[api]\nenabled = false\n")
+            text: "[node]\nid = \"a\"\n[api]\nenabled = false\n")
         #expect(throws: CommandFailure.self) { try LocalAPI(configuration) }
     }
 }

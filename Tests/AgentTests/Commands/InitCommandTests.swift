@@ -3,6 +3,7 @@ import Foundation
 import Testing
 
 @testable import Agent
+@testable import NodeRuntime
 
 @Suite struct InitCommandTests {
     private func inFolder(_ body: (URL) throws -> Void) throws {

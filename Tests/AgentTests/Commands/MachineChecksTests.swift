@@ -3,6 +3,7 @@ import Probes
 import Testing
 
 @testable import Agent
+@testable import NodeRuntime
 
 #if canImport(Glibc)
     import Glibc

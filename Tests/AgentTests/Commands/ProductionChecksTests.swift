@@ -4,6 +4,7 @@ import Foundation
 import Testing
 
 @testable import Agent
+@testable import NodeRuntime
 
 @Suite struct ProductionChecksTests {
     private func checks(_ text: String = "", gigabytes: UInt64 = 16) throws -> ProductionChecks {

@@ -2,10 +2,12 @@ import API
 import ArgumentParser
 import ClusterCore
 import Foundation
-import Keeper
 import Testing
 
 @testable import Agent
+@testable import NodeRuntime
+@testable import Tables
+@testable import Verification
 
 @Suite struct ReportTests {
     @Test func columnsAreAligned() {
@@ -51,7 +53,7 @@ import Testing
 
     @Test func infoHidesSecrets() throws {
         let configuration = try ConfigurationReader.read(
-            text: ConfigurationReaderTests.minimal + "[database]\npassword = \"hidden-one\"\n")
+            text: "[node]\nid = \"a\"\n[database]\npassword = \"hidden-one\"\n")
         let text = InfoReport.render(configuration)
         let json = try InfoReport.json(configuration)
         #expect(!text.contains("hidden-one") && !json.contains("hidden-one"))

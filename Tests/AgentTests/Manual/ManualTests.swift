@@ -3,6 +3,7 @@ import Foundation
 import Testing
 
 @testable import Agent
+@testable import NodeRuntime
 
 /// What the manual says that can be computed.
 @Suite struct ManualTests {

@@ -3,6 +3,7 @@ import Foundation
 import Testing
 
 @testable import Agent
+@testable import NodeRuntime
 
 @Suite("The file of the API's tokens") struct APITokenFileTests {
     private func withFolder(_ body: (String) throws -> Void) throws {

@@ -7,6 +7,7 @@ import Testing
 import WANLink
 
 @testable import Agent
+@testable import NodeRuntime
 
 /// What a caller's certificate lets it ask.
 @Suite struct AdmissionTests {

@@ -4,6 +4,7 @@ import Testing
 import WANLink
 
 @testable import Agent
+@testable import NodeRuntime
 
 /// The commands, the checks and the loader, on files.
 @Suite struct CertificateFilesTests {

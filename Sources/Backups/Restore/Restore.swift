@@ -1,0 +1,125 @@
+import ClusterCore
+import Foundation
+import Keeper
+import Logging
+import NIOCore
+import NodeRuntime
+import Probes
+import ReplicatedLog
+import WANLink
+
+/// Makes the data directory of a new cluster's first node from a backup: a copy of the data, and a log that continues to the target.
+/// The node's database applies that log when the agent starts.
+package struct Restore {
+    package let catalog: BackupCatalog
+    package let configuration: Configuration
+    package let logger: Logger
+    var progress: (String) -> Void = { _ in }
+
+    package init(
+        catalog: BackupCatalog, configuration: Configuration, logger: Logger,
+        progress: @escaping (String) -> Void = { _ in }
+    ) {
+        self.catalog = catalog
+        self.configuration = configuration
+        self.logger = logger
+        self.progress = progress
+    }
+
+    package func run(to point: RestorePoint) throws {
+        let paths = ServerPaths(dataDirectory: configuration.node.dataDirectory)
+        for path in [paths.data, paths.dataDirectory + "/wal/metadata"]
+        where FileManager.default.fileExists(atPath: path) {
+            throw CommandFailure(
+                "\(paths.dataDirectory) already has a database, and restore never overwrites one. Add --data-dir with an empty directory"
+            )
+        }
+        let directory: DataDirectory
+        do { directory = try DataDirectory.open(paths.dataDirectory) } catch { throw CommandFailure("\(error)") }
+        // The log gets its name last: until then no agent can start on what is there.
+        let log = paths.dataDirectory + "/wal.restoring"
+        do {
+            if FileManager.default.fileExists(atPath: log) { try FileManager.default.removeItem(atPath: log) }
+            try FileManager.default.createDirectory(atPath: log, withIntermediateDirectories: true)
+            try unpack(point.copy, paths)
+            try makeLog(point, in: log)
+            try FileManager.default.moveItem(atPath: paths.copy, toPath: paths.data)
+            guard rename(log, directory.wal) == 0 else { throw BackupError("\(directory.wal) is not empty") }
+        } catch {
+            for path in [paths.data, paths.copy, log] where FileManager.default.fileExists(atPath: path) {
+                do { try FileManager.default.removeItem(atPath: path) } catch let second {
+                    throw BackupError(
+                        "\(error). Remove \(path) by hand before you try again (\(second.localizedDescription))")
+                }
+            }
+            throw error
+        }
+        withExtendedLifetime(directory) {}
+    }
+
+    private func unpack(_ copy: BackupRecord, _ paths: ServerPaths) throws {
+        let space = try DiskSpace(of: paths.dataDirectory).availableBytes
+        guard space > copy.dataBytes + copy.dataBytes / 8 else {
+            throw CommandFailure(
+                "\(paths.dataDirectory) has \(space >> 20) MB free, and the database needs \(copy.dataBytes >> 20) MB and an eighth more"
+            )
+        }
+        try FileManager.default.createDirectory(atPath: paths.run, withIntermediateDirectories: true)
+        var receiver = CopyReceiver(
+            directory: paths.copy, backupProgram: try ManagedServer.findForCopies("mariadb-backup"),
+            unpackProgram: try ManagedServer.findForCopies("mbstream"), log: paths.run + "/restore.log")
+        receiver.needsAllData = false
+        let source = catalog.copy(copy.id).source(parts: copy.parts)
+        _ = try receiver.begin(from: source)
+        var said = ContinuousClock.now
+        try receiver.receive(from: source) { bytes in
+            guard ContinuousClock.now - said > .seconds(2) else { return }
+            said = .now
+            progress("\(bytes >> 20) of \(copy.dataBytes >> 20) MB")
+        }
+    }
+
+    private func makeLog(_ point: RestorePoint, in directory: String) throws {
+        _ = try NewCluster(configuration: configuration, port: configuration.peerBinding.port, logger: logger).make(
+            in: directory, log: LogID(UInt64.random(in: 0 ... .max)),
+            holding: NewCluster.Data(position: point.copy.position, state: point.copy.state))
+        let stored = try StoredLog.open(directory, options: try configuration.logOptions(), logger: logger)
+        let log = stored.entries
+        defer { log.close() }
+        guard let membership = stored.metadata.membership?.membership else {
+            throw BackupError("the new log has no members")
+        }
+        var last = point.copy.position.lsn
+        for piece in point.pieces where piece.last > last && last < point.end {
+            for batch in try catalog.batches(piece) where batch.first > last && last < point.end {
+                let kept = try batch.restored(through: point.end, membership)
+                while log.failure == nil, log.queuedBytes > 0, log.queuedBytes + kept.bytes.readableBytes > 32 << 20 {
+                    usleep(1_000)
+                }
+                try log.append(kept)
+                last = kept.last
+            }
+        }
+        // Writes what is left.
+        log.close()
+        if let failure = log.failure { throw failure }
+        guard log.durable == point.end else {
+            throw BackupError("the log of the backup ends at \(log.durable), before \(point.end)")
+        }
+    }
+}
+
+extension Batch {
+    /// As the log of another cluster has it: without what comes after `end`, and without the old cluster's members.
+    fileprivate func restored(through end: LSN, _ membership: Membership) throws -> Batch {
+        // Not a no-op: that would end a large transaction in whose middle it stands.
+        if kind == .membership {
+            return try Batch.encode(
+                [Entry(membership: membership)], first: first, term: term, codec: .none, appendedMs: header.appendedMs)
+        }
+        if last <= end { return self }
+        let entries = try entries().prefix(Int(end.rawValue - first.rawValue) + 1)
+        return try Batch.encode(
+            Array(entries), first: first, term: term, codec: header.codec, appendedMs: header.appendedMs)
+    }
+}

@@ -1,0 +1,130 @@
+import ClusterCore
+import Foundation
+import NIOCore
+import NodeRuntime
+import ReplicatedLog
+
+/// The copy to begin with, and the log from there to the target.
+package struct RestorePoint {
+    package let copy: BackupRecord
+    /// The last entry that is restored.
+    package let end: LSN
+    /// When the last transaction was written.
+    package let time: Date?
+    /// The last transaction, if the log after the copy has one.
+    package let gtid: GTID?
+    let pieces: [LogPiece]
+
+    /// What the backups do not have.
+    struct Missing: Error, CustomStringConvertible {
+        /// It may be stored soon.
+        var isNewer = false
+        var description: String
+    }
+
+    /// Finds the newest copy that holds nothing beyond the target, and the target's place in the log.
+    package static func find(_ target: RestoreTarget, in catalog: BackupCatalog) throws -> RestorePoint {
+        let intervals = try RestorableInterval.all(in: catalog)
+        guard let newest = intervals.last, let copy = newest.chain.copies.last else {
+            throw CommandFailure("there is no complete backup at this destination")
+        }
+        switch target {
+        case .latest: return try point(after: copy, newest.chain, catalog) { _ in true }
+        case .time(let time):
+            guard let interval = intervals.last(where: { $0.contains(time) }),
+                let copy = interval.chain.copies.last(where: { $0.sinceTime <= time })
+            else { throw missing(time, intervals) }
+            return try point(after: copy, interval.chain, catalog) { $0.time.map { $0 <= time } ?? true }
+        case .gtid(let gtid):
+            for interval in intervals.reversed() {
+                for copy in interval.chain.copies.reversed() {
+                    if let point = try point(at: gtid, after: copy, interval.chain, catalog) { return point }
+                }
+            }
+            throw missing(gtid, intervals)
+        }
+    }
+
+    private static func missing(_ time: Date, _ intervals: [RestorableInterval]) -> Missing {
+        let before = intervals.last { $0.until < time }.map { Moment.show($0.until) }
+        let after = intervals.first { $0.since > time }.map { Moment.show($0.since) }
+        let near = [before, after].compactMap { $0 }.joined(separator: " and ")
+        return Missing(
+            isNewer: after == nil,
+            description:
+                "the backups do not have \(Moment.show(time)). The nearest moments that can be restored are \(near)"
+        )
+    }
+
+    private static func missing(_ gtid: GTID, _ intervals: [RestorableInterval]) -> Missing {
+        let texts = intervals.map { "\(Moment.show($0.since)) to \(Moment.show($0.until))" }
+        return Missing(
+            isNewer: true,
+            description:
+                "the backups do not have the transaction \(gtid). They reach from \(texts.joined(separator: ", and from "))"
+        )
+    }
+
+    // MARK: The place in the log
+
+    /// The end of the last batch that `belongs`. The log before it belongs, too.
+    private static func point(
+        after copy: BackupRecord, _ chain: BackupChain, _ catalog: BackupCatalog, _ belongs: (Batch) -> Bool
+    ) throws -> RestorePoint {
+        let pieces = chain.pieces.filter { $0.last > copy.position.lsn }
+        var known: [Int: [Batch]] = [:]
+        func batches(_ index: Int) throws -> [Batch] {
+            if let batches = known[index] { return batches }
+            let batches = try catalog.batches(pieces[index]).filter {
+                $0.last > copy.position.lsn && $0.last <= chain.end
+            }
+            known = [index: batches]
+            return batches
+        }
+        // The log may have gigabytes, so only the pieces around the target are read.
+        var (low, high) = (0, pieces.count)
+        while low < high {
+            let middle = (low + high) / 2
+            if let first = try batches(middle).first, !belongs(first) { high = middle } else { low = middle + 1 }
+        }
+        let last = low > 0 ? try batches(low - 1).last(where: belongs) : nil
+        return RestorePoint(
+            copy: copy, end: max(last?.last ?? copy.position.lsn, copy.end), time: last?.time ?? copy.endTime,
+            gtid: last.flatMap { $0.gtid(at: $0.last) }, pieces: pieces)
+    }
+
+    /// Nil when the transaction is not in the log after the copy.
+    private static func point(
+        at gtid: GTID, after copy: BackupRecord, _ chain: BackupChain, _ catalog: BackupCatalog
+    ) throws -> RestorePoint? {
+        let pieces = chain.pieces.filter { $0.last > copy.position.lsn }
+        if copy.endState.position[gtid.domain] == gtid {
+            return RestorePoint(copy: copy, end: copy.end, time: copy.endTime, gtid: gtid, pieces: pieces)
+        }
+        // What the copy held at its end cannot be taken out of it.
+        if copy.endState.position.covers(gtid) { return nil }
+        for piece in pieces where piece.last > copy.end {
+            for batch in try catalog.batches(piece) where batch.last > copy.end {
+                // A large transaction counts with its last fragment.
+                guard batch.kind == .transactions || batch.kind == .fragmentLast else { continue }
+                let entries = (0..<batch.count).map { batch.first + $0 }
+                if let lsn = entries.first(where: { batch.gtid(at: $0) == gtid }) {
+                    return RestorePoint(copy: copy, end: lsn, time: batch.time, gtid: gtid, pieces: pieces)
+                }
+            }
+        }
+        return nil
+    }
+}
+
+extension BackupCatalog {
+    /// The batches of a piece of the log, verified.
+    func batches(_ piece: LogPiece) throws -> [Batch] {
+        var bytes = ByteBuffer(bytes: try get(piece))
+        var batches: [Batch] = []
+        while bytes.readableBytes > 0 {
+            batches.append(try Batch(parsing: &bytes, bytesMax: ReplicatedLog.batchBytesMax))
+        }
+        return batches
+    }
+}

@@ -1,0 +1,63 @@
+import ClusterCore
+import Foundation
+import NodeRuntime
+
+/// Up to where a backup is restored.
+package enum RestoreTarget: Sendable, Equatable {
+    case latest
+    /// Everything that was written by then, by the leader's clock.
+    case time(Date)
+    /// This transaction is the last one.
+    case gtid(GTID)
+
+    package init(to: String?, gtid: String?) throws(CommandFailure) {
+        switch (to, gtid) {
+        case (nil, nil): self = .latest
+        case (let text?, nil): self = .time(try Moment.read(text))
+        case (nil, let text?):
+            guard let gtid = GTID(text) else { throw CommandFailure("--to-gtid takes a GTID like 0-1-42, not \(text)") }
+            self = .gtid(gtid)
+        case (_?, _?): throw CommandFailure("give --to or --to-gtid, not both")
+        }
+    }
+}
+
+/// A moment as people write it.
+package enum Moment {
+    /// - Parameter text: `14:05` today, `2026-12-17 14:05` by this host's clock, or `2026-12-17T14:05:00Z`. Seconds may be left out.
+    static func read(_ text: String, now: Date = Date(), zone: TimeZone = .current) throws(CommandFailure) -> Date {
+        if let time = Date(iso8601: text) { return time }
+        guard let match = text.wholeMatch(of: /(?:(\d{4})-(\d\d)-(\d\d)[ T])?(\d\d?):(\d\d)(?::(\d\d))?/) else {
+            throw CommandFailure(
+                "--to takes a time like 14:05, \"2026-12-17 14:05\" or 2026-12-17T14:05:00Z, not \(text)")
+        }
+        var calendar = Calendar(identifier: .gregorian)
+        calendar.timeZone = zone
+        var parts = calendar.dateComponents([.year, .month, .day], from: now)
+        if let year = match.1.flatMap({ Int($0) }), let month = match.2.flatMap({ Int($0) }),
+            let day = match.3.flatMap({ Int($0) })
+        {
+            (parts.year, parts.month, parts.day) = (year, month, day)
+        }
+        (parts.hour, parts.minute, parts.second) = (Int(match.4), Int(match.5), match.6.flatMap { Int($0) } ?? 0)
+        guard let time = calendar.date(from: parts),
+            calendar.dateComponents([.year, .month, .day, .hour, .minute, .second], from: time) == parts
+        else { throw CommandFailure("there is no \(text) in the time zone \(zone.identifier)") }
+        guard time <= now else {
+            throw CommandFailure(
+                "\(show(time, zone: zone)) is still to come; for another day, write \"2026-12-17 14:05\"")
+        }
+        return time
+    }
+
+    /// `2026-12-17 14:05:00 CET (13:05:00Z)`
+    package static func show(_ time: Date, zone: TimeZone = .current) -> String {
+        let utc = time.formatted(.iso8601)
+        if zone.secondsFromGMT(for: time) == 0 { return utc }
+        let format = DateFormatter()
+        format.locale = Locale(identifier: "en_US_POSIX")
+        format.timeZone = zone
+        format.dateFormat = "yyyy-MM-dd HH:mm:ss zzz"
+        return "\(format.string(from: time)) (\(utc))"
+    }
+}

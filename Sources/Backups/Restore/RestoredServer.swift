@@ -1,0 +1,128 @@
+import ClusterCore
+import Foundation
+import Glibc
+import Keeper
+import Logging
+import MariaDBClient
+import NodeRuntime
+
+/// The server of a node that was made from a backup.
+package struct RestoredServer {
+    package let paths: ServerPaths
+
+    package init(paths: ServerPaths) {
+        self.paths = paths
+    }
+
+    package func login() throws -> SQLConfiguration {
+        SQLConfiguration(
+            address: .unix(paths.socket), user: AgentAccount.name, password: try AgentAccount.load(paths).password,
+            connectTimeout: .seconds(2))
+    }
+
+    /// Waits until it has applied everything: then it takes writes.
+    ///
+    /// - Parameters:
+    ///   - check: Throws when waiting is of no use.
+    ///   - progress: Is told where the server is, now and then.
+    package func whenComplete(
+        check: () throws -> Void = {}, _ progress: (String) -> Void = { _ in }
+    ) async throws -> SQLSession {
+        var said = ContinuousClock.now
+        while true {
+            try check()
+            do throws(SQLError) {
+                let session = try SQLSession(try loginOrFailure())
+                let row = try session.query("SELECT @@read_only, @@gtid_slave_pos").rows.first ?? []
+                if row.first == "0" { return session }
+                session.close()
+                if let position = row.last ?? nil, !position.isEmpty, ContinuousClock.now - said > .seconds(5) {
+                    said = .now
+                    progress(position)
+                }
+            } catch {
+                // It is starting.
+            }
+            try await Task.sleep(for: .milliseconds(200))
+        }
+    }
+
+    private func loginOrFailure() throws(SQLError) -> SQLConfiguration {
+        do { return try login() } catch { throw SQLError(kind: .client, message: "\(error)") }
+    }
+}
+
+/// Makes a server in a folder of its own that has the data as they were at some moment.
+package struct ScratchRestore {
+    package let catalog: BackupCatalog
+    package let server: ScratchServer
+    package let serverOptions: [String]
+    package let logger: Logger
+
+    package init(catalog: BackupCatalog, server: ScratchServer, serverOptions: [String], logger: Logger) {
+        self.catalog = catalog
+        self.server = server
+        self.serverOptions = serverOptions
+        self.logger = logger
+    }
+    /// For applying the log; more means that it cannot be applied.
+    private static let patience = Duration.seconds(24 * 3_600)
+
+    /// - Returns: a session there.
+    package func run(to point: RestorePoint, _ say: @escaping (String) -> Void) async throws -> SQLSession {
+        let configuration = try Configuration.scratch(server.folder, serverOptions)
+        say("unpacking the copy \(point.copy.id)")
+        try Restore(catalog: catalog, configuration: configuration, logger: logger, progress: say).run(to: point)
+        try ConfigurationTemplate.render(configuration.scratchValues).write(
+            toFile: server.folder + "/wolfscale.toml", atomically: true, encoding: .utf8)
+        let agent = try server.start()
+        say("applying the log")
+        let restored = RestoredServer(paths: ServerPaths(dataDirectory: server.folder))
+        let end = point.gtid.map { " of \($0)" } ?? ""
+        let deadline = ContinuousClock.now + Self.patience
+        return try await restored.whenComplete {
+            guard ContinuousClock.now < deadline else {
+                throw CommandFailure("the restored server has not applied the log within \(Self.patience)")
+            }
+            if ChildProcess.wait(for: agent, within: .zero) != nil {
+                let log = FileManager.default.contents(atPath: server.folder + "/agent.log") ?? Data()
+                throw CommandFailure(
+                    "the restored server did not start: \(String(decoding: log.suffix(2_000), as: UTF8.self))")
+            }
+        } _: {
+            say("applying the log: at \($0)\(end)")
+        }
+    }
+}
+
+extension Configuration {
+    /// As a file has them, for a node that only this machine can reach.
+    fileprivate var scratchValues: [String: SettingValue] {
+        [
+            "node.id": .text(node.id), "node.bind_address": .text(node.bindAddress),
+            "node.data_dir": .text(node.dataDirectory),
+            "database.host": .text(database.host), "database.port": .integer(database.port),
+            "api.enabled": .boolean(false),
+            "proxy.enabled": .boolean(false), "log.level": .text("warning"),
+            "database.server_options": .list(database.serverOptions),
+        ]
+    }
+}
+
+extension Configuration {
+    /// A node that nobody else can reach.
+    package static func scratch(_ directory: String?, _ serverOptions: [String]) throws -> Configuration {
+        guard let directory else { throw CommandFailure("--inspect needs --data-dir DIRECTORY, an empty one") }
+        var configuration = Configuration()
+        configuration.node.id = "restored"
+        configuration.node.bindAddress = "127.0.0.1:0"
+        configuration.node.dataDirectory = directory
+        configuration.database.host = "127.0.0.1"
+        configuration.database.port = try PortProbe.freePort()
+        configuration.database.serverOptions = ScratchOptions.make(from: serverOptions)
+        configuration.api.enabled = false
+        configuration.proxy.enabled = false
+        configuration.log.level = .warning
+        return configuration
+    }
+}

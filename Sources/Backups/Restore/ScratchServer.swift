@@ -1,0 +1,114 @@
+import Dispatch
+import Foundation
+import Glibc
+import Keeper
+import NodeRuntime
+import Synchronization
+
+/// A node of its own in a folder of its own, for as long as a command runs. Ctrl-C, SIGTERM and a lost terminal end it, too.
+package final class ScratchServer: Sendable {
+    let folder: String
+    private let agent = Mutex<pid_t?>(nil)
+    private let signals = Mutex<[any DispatchSourceSignal]>([])
+    /// What else there is to tidy up after an interruption.
+    private let cleanUp = Mutex<@Sendable () -> Void>({})
+    private let isInterrupted = Mutex(false)
+
+    init(folder: String) {
+        self.folder = folder
+        // The command may wait for a program or for the database, so it cannot clean up itself.
+        signals.withLock { signals in
+            signals = [SIGINT, SIGTERM, SIGHUP].map { number in
+                signal(number, SIG_IGN)
+                let source = DispatchSource.makeSignalSource(signal: number, queue: .global())
+                source.setEventHandler { [self] in
+                    isInterrupted.withLock { $0 = true }
+                    cleanUp.withLock { $0 }()
+                    removeAll()
+                    exit(128 + number)
+                }
+                source.resume()
+                return source
+            }
+        }
+    }
+
+    /// - Parameter folder: Of all scratch servers of one kind. Removes what killed commands have left there.
+    package convenience init(in folder: String) {
+        // The agent there may have another working directory.
+        let folder = URL(fileURLWithPath: folder).standardizedFileURL.path
+        Self.removeLeftovers(in: folder)
+        self.init(folder: "\(folder)/\(getpid())")
+    }
+
+    package func whenInterrupted(_ body: @escaping @Sendable () -> Void) { cleanUp.withLock { $0 = body } }
+
+    private static func removeLeftovers(in folder: String) {
+        for name in FileManager.default.subpathsOfFolder(folder) {
+            guard let command = pid_t(name), kill(command, 0) != 0, errno == ESRCH else { continue }
+            let old = folder + "/" + name
+            let agent = ServerProcess.adopt(pidFile: old + "/agent.pid", marker: old + "/wolfscale.toml")
+            let database = ServerProcess.adopt(
+                pidFile: ServerPaths(dataDirectory: old).pidFile, marker: ServerPaths(dataDirectory: old).marker)
+            // The agent first: it would start the database again.
+            for process in [agent, database].compactMap({ $0 }) {
+                process.signal(SIGKILL)
+                let deadline = ContinuousClock.now + .seconds(10)
+                while process.isRunning, ContinuousClock.now < deadline { usleep(10_000) }
+            }
+            do { try FileManager.default.removeItem(atPath: old) } catch {
+                FileHandle.standardError.write(Data("cannot remove \(old): \(error.localizedDescription)\n".utf8))
+            }
+        }
+    }
+
+    /// Starts an agent with the configuration that lies in the folder.
+    func start() throws -> pid_t {
+        try agent.withLock { agent in
+            let arguments = [AgentVersion.executable, "start", "--config", folder + "/wolfscale.toml"]
+            let started = try ChildProcess.spawn(arguments, log: folder + "/agent.log")
+            agent = started
+            try "\(started)".write(toFile: folder + "/agent.pid", atomically: true, encoding: .utf8)
+            return started
+        }
+    }
+
+    /// Ends the agent, and its server with it, and deletes the folder.
+    package func remove() {
+        removeAll()
+        // The command notices the end of the agent, and comes here as well. Whoever tidies up ends it.
+        while isInterrupted.withLock({ $0 }) { sleep(1) }
+    }
+
+    private func removeAll() {
+        agent.withLock { agent in
+            if let running = agent.take() {
+                kill(running, SIGTERM)
+                if ChildProcess.wait(for: running, within: .seconds(60)) == nil {
+                    kill(running, SIGKILL)
+                    _ = ChildProcess.wait(for: running)
+                }
+            }
+            deleteFolder()
+        }
+    }
+
+    private func deleteFolder() {
+        let files = FileManager.default
+        var failure: (any Error)?
+        // The command may be writing into it until it ends.
+        for _ in 0..<10 where files.fileExists(atPath: folder) {
+            do { try files.removeItem(atPath: folder) } catch { failure = error }
+        }
+        guard files.fileExists(atPath: folder), let failure else { return }
+        let text = "cannot remove \(folder): \(failure.localizedDescription). Remove it by hand\n"
+        FileHandle.standardError.write(Data(text.utf8))
+    }
+}
+
+extension FileManager {
+    /// The names in a folder; none if it cannot be read.
+    fileprivate func subpathsOfFolder(_ path: String) -> [String] {
+        do { return try contentsOfDirectory(atPath: path) } catch { return [] }
+    }
+}

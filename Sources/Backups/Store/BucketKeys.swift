@@ -1,0 +1,196 @@
+import Foundation
+import NodeRuntime
+import Synchronization
+
+/// The key with which requests to a bucket are signed.
+struct BucketKey: Equatable {
+    var id: String
+    var secret: String
+    var token: String?
+}
+
+/// Finds that key as other tools of Amazon do: in the environment, in a file, from a program, or from the machine's role. Keys that end
+/// are renewed in time, and a file that somebody changes holds at once.
+final class BucketKeys: Sendable {
+    /// Where the agent and the commands look by themselves.
+    static let defaultFile = "/etc/wolfscale/aws-credentials"
+
+    private let environment: [String: String]
+    private let path: String
+    private let lent = Mutex<(key: BucketKey, ends: Date)?>(nil)
+
+    /// How long before its end a lent key is replaced.
+    private static let margin: TimeInterval = 300
+
+    /// - Parameter file: is read when the environment names no other one.
+    /// - Throws: if no key can be found. Only keys that are at hand are tried, not programs and roles.
+    init(_ environment: [String: String], file: String = defaultFile) throws(BackupError) {
+        self.environment = environment
+        path = environment["AWS_SHARED_CREDENTIALS_FILE"] ?? file
+        _ = try source()
+    }
+
+    /// May wait for a program or for the machine's role.
+    func current() throws(BackupError) -> BucketKey {
+        let source = try source()
+        if case .fixed(let key) = source { return key }
+        let (old, now) = (lent.withLock { $0 }, Date())
+        if let old, old.ends.timeIntervalSince(now) > Self.margin { return old.key }
+        do {
+            let new = try source.lend(environment)
+            lent.withLock { $0 = new }
+            return new.key
+        } catch {
+            if let old, old.ends > now { return old.key }
+            throw error
+        }
+    }
+
+    // MARK: Sources
+
+    private enum Source {
+        case fixed(BucketKey)
+        case program(String)
+        /// The role of a virtual machine.
+        case machine
+        case container(String)
+
+        func lend(_ environment: [String: String]) throws(BackupError) -> (key: BucketKey, ends: Date) {
+            switch self {
+            case .fixed(let key): return (key, .distantFuture)
+            case .program(let command):
+                let output: String
+                do { output = try ChildProcess.shell(command, key: "credential_process") } catch {
+                    throw BackupError("\(error)")
+                }
+                return try BucketKeys.lent(output, by: "credential_process")
+            case .container(let url):
+                var headers: [String: String] = [:]
+                if let file = environment["AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"] {
+                    do {
+                        headers["Authorization"] = try String(contentsOfFile: file, encoding: .utf8)
+                            .trimmingCharacters(in: .whitespacesAndNewlines)
+                    } catch {
+                        throw BackupError(
+                            "the container's token for bucket credentials cannot be read: \(file): \(error)")
+                    }
+                } else {
+                    headers["Authorization"] = environment["AWS_CONTAINER_AUTHORIZATION_TOKEN"]
+                }
+                return try BucketKeys.lent(BucketKeys.ask("GET", url, headers), by: url)
+            case .machine:
+                let host = environment["AWS_EC2_METADATA_SERVICE_ENDPOINT"] ?? "http://169.254.169.254"
+                let address = host.hasSuffix("/") ? String(host.dropLast()) : host
+                let seconds = "X-aws-ec2-metadata-token-ttl-seconds"
+                let token = try BucketKeys.ask("PUT", address + "/latest/api/token", [seconds: "21600"])
+                let roles = address + "/latest/meta-data/iam/security-credentials/"
+                let headers = ["X-aws-ec2-metadata-token": token]
+                guard let role = try BucketKeys.ask("GET", roles, headers).split(whereSeparator: \.isNewline).first
+                else {
+                    throw BackupError("this machine has no role; give it one that may use the bucket")
+                }
+                return try BucketKeys.lent(BucketKeys.ask("GET", roles + role, headers), by: "the role \(role)")
+            }
+        }
+    }
+
+    private func source() throws(BackupError) -> Source {
+        if let id = environment["AWS_ACCESS_KEY_ID"], let secret = environment["AWS_SECRET_ACCESS_KEY"] {
+            return .fixed(BucketKey(id: id, secret: secret, token: environment["AWS_SESSION_TOKEN"]))
+        }
+        if let url = environment["AWS_CONTAINER_CREDENTIALS_FULL_URI"] { return .container(url) }
+        if let path = environment["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"] {
+            return .container("http://169.254.170.2" + path)
+        }
+        let text: String
+        do { text = try String(contentsOfFile: path, encoding: .utf8) } catch {
+            throw BackupError(
+                "the bucket needs credentials: write aws_access_key_id and aws_secret_access_key to \(path), readable for the agent's user (\(error.localizedDescription))"
+            )
+        }
+        let profile = environment["AWS_PROFILE"] ?? "default"
+        let values = Self.section(profile, of: text)
+        if let id = values["aws_access_key_id"], let secret = values["aws_secret_access_key"] {
+            return .fixed(BucketKey(id: id, secret: secret, token: values["aws_session_token"]))
+        }
+        if let command = values["credential_process"] { return .program(command) }
+        switch values["credential_source"] {
+        case "Ec2InstanceMetadata": return .machine
+        case let other?:
+            throw BackupError("\(path): credential_source = \(other) is unknown; write Ec2InstanceMetadata")
+        case nil:
+            throw BackupError(
+                "\(path) has no aws_access_key_id and aws_secret_access_key in its section [\(profile)], and neither credential_process nor credential_source"
+            )
+        }
+    }
+
+    /// Lines before the first section belong to `default`.
+    private static func section(_ wanted: String, of text: String) -> [String: String] {
+        var (section, values) = ("default", [String: String]())
+        for line in text.split(whereSeparator: \.isNewline) {
+            let line = line.trimmingCharacters(in: .whitespaces)
+            if line.hasPrefix("["), line.hasSuffix("]") {
+                section = line.dropFirst().dropLast().trimmingCharacters(in: .whitespaces)
+            } else if section == wanted, !line.hasPrefix("#"), let equals = line.firstIndex(of: "=") {
+                let value = line[line.index(after: equals)...].trimmingCharacters(in: .whitespaces)
+                values[line[..<equals].trimmingCharacters(in: .whitespaces)] = value
+            }
+        }
+        return values
+    }
+
+    private static func ask(
+        _ method: String, _ url: String, _ headers: [String: String]
+    ) throws(BackupError) -> String {
+        var call = HTTPCall(method, url, body: method == "PUT" ? [] : nil)
+        call.headers = headers
+        call.connectSeconds = 2
+        let answer = call.run()
+        guard answer.isGood else {
+            throw BackupError("no credentials for the bucket: \(url): \(answer.failure ?? "answers \(answer.status)")")
+        }
+        return String(decoding: answer.body, as: UTF8.self)
+    }
+
+    private struct Lent: Decodable {
+        var accessKeyID: String
+        var secret: String
+        var token: String?
+        var expiration: Date?
+
+        private enum CodingKeys: String, CodingKey {
+            case accessKeyID = "AccessKeyId"
+            case secret = "SecretAccessKey"
+            /// A program calls it `SessionToken`.
+            case token = "Token"
+            case sessionToken = "SessionToken"
+            case expiration = "Expiration"
+        }
+
+        init(from decoder: any Decoder) throws {
+            let values = try decoder.container(keyedBy: CodingKeys.self)
+            accessKeyID = try values.decode(String.self, forKey: .accessKeyID)
+            secret = try values.decode(String.self, forKey: .secret)
+            token =
+                try values.decodeIfPresent(String.self, forKey: .token)
+                ?? values.decodeIfPresent(String.self, forKey: .sessionToken)
+            expiration = try values.decodeIfPresent(Date.self, forKey: .expiration)
+        }
+    }
+
+    /// - Parameter text: JSON; a program may have printed warnings around it.
+    private static func lent(_ text: String, by source: String) throws(BackupError) -> (key: BucketKey, ends: Date) {
+        let decoder = JSONDecoder()
+        decoder.dateDecodingStrategy = .iso8601
+        guard let begin = text.firstIndex(of: "{"), let end = text.lastIndex(of: "}"), begin < end,
+            let lent = try? decoder.decode(Lent.self, from: Data(text[begin...end].utf8))
+        else {
+            throw BackupError(
+                "\(source) gave no credentials for the bucket, which are JSON with AccessKeyId and SecretAccessKey")
+        }
+        return (
+            BucketKey(id: lent.accessKeyID, secret: lent.secret, token: lent.token), lent.expiration ?? .distantFuture
+        )
+    }
+}

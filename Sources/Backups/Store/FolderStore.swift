@@ -1,0 +1,116 @@
+import CoreFoundation
+import Foundation
+import Glibc
+import NodeRuntime
+
+/// Backups in a folder, usually on another machine's disk. While that is not mounted, nothing is written to the disk below.
+struct FolderStore: BackupStore {
+    let folder: String
+    private let marker: String?
+
+    /// - Parameter marker: The object that is written first. The others are written only where it is.
+    init(_ folder: String, marker: String? = nil) {
+        self.folder = folder
+        self.marker = marker
+    }
+
+    private func requireFolder() throws(BackupError) {
+        guard FileManager.default.fileExists(atPath: folder) else {
+            throw BackupError(
+                "\(folder) does not exist. Is its disk mounted? If the folder is new, run `wolfscale backup now`, which makes it"
+            )
+        }
+    }
+
+    func put(_ name: String, _ bytes: [UInt8]) throws {
+        try requireFolder()
+        if let marker, name != marker, !FileManager.default.fileExists(atPath: folder + "/" + marker) {
+            throw BackupError("\(folder) no longer has the file `\(marker)`. Is its disk mounted?")
+        }
+        let path = folder + "/" + name
+        let parent = URL(fileURLWithPath: path).deletingLastPathComponent().path
+        do {
+            try FileManager.default.createDirectory(
+                atPath: parent, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
+            // A reader never sees half of it. Two writers have files of their own.
+            let unfinished = "\(path).\(getpid()).new"
+            let file = open(unfinished, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
+            guard file >= 0 else { throw Descriptor.Failure(code: errno) }
+            do {
+                defer { close(file) }
+                try Descriptor(file).write(bytes)
+                guard fsync(file) == 0 else { throw Descriptor.Failure(code: errno) }
+            } catch {
+                unlink(unfinished)
+                throw error
+            }
+            guard rename(unfinished, path) == 0 else { throw Descriptor.Failure(code: errno) }
+            try syncFolder(parent)
+        } catch { throw BackupError("cannot write \(path): \(Self.reason(error))") }
+    }
+
+    private func syncFolder(_ path: String) throws {
+        let descriptor = open(path, O_RDONLY | O_CLOEXEC)
+        guard descriptor >= 0 else { throw Descriptor.Failure(code: errno) }
+        defer { close(descriptor) }
+        // Some network file systems cannot, and need not.
+        guard fsync(descriptor) == 0 || errno == EINVAL else { throw Descriptor.Failure(code: errno) }
+    }
+
+    func get(_ name: String) throws -> [UInt8] {
+        do { return [UInt8](try Data(contentsOf: URL(fileURLWithPath: folder + "/" + name))) } catch {
+            throw BackupError("cannot read \(folder)/\(name): \(Self.reason(error))")
+        }
+    }
+
+    func list(_ prefix: String) throws -> [String] {
+        try requireFolder()
+        // Only the folder that the prefix names is looked through.
+        let start = prefix.lastIndex(of: "/").map { String(prefix[...$0]) } ?? ""
+        guard FileManager.default.fileExists(atPath: folder + "/" + start) else { return [] }
+        do {
+            return try FileManager.default.subpathsOfDirectory(atPath: folder + "/" + start).map { start + $0 }
+                .filter { name in
+                    var isFolder = ObjCBool(false)
+                    return name.hasPrefix(prefix) && !name.hasSuffix(".new")
+                        && FileManager.default.fileExists(atPath: folder + "/" + name, isDirectory: &isFolder)
+                        && !isFolder.boolValue
+                }.sorted()
+        } catch { throw BackupError("cannot list \(folder): \(Self.reason(error))") }
+    }
+
+    /// A list would look through the whole folder.
+    func has(_ name: String) throws -> Bool {
+        try requireFolder()
+        return FileManager.default.fileExists(atPath: folder + "/" + name)
+    }
+
+    func delete(_ name: String) throws {
+        let path = folder + "/" + name
+        guard unlink(path) == 0 || errno == ENOENT else {
+            throw BackupError("cannot delete \(path): \(String(cString: strerror(errno)))")
+        }
+        // Fails while something else is in it.
+        rmdir(URL(fileURLWithPath: path).deletingLastPathComponent().path)
+    }
+
+    /// A part is written within minutes.
+    private static let unfinishedSecondsMax: TimeInterval = 3_600
+
+    func removeUnfinished() throws {
+        try requireFolder()
+        let files = FileManager.default
+        for name in files.enumerator(atPath: folder)?.compactMap({ $0 as? String }) ?? [] where name.hasSuffix(".new") {
+            let path = folder + "/" + name
+            var status = stat()
+            guard stat(path, &status) == 0,
+                Date().timeIntervalSince1970 - Double(status.st_mtim.tv_sec) > Self.unfinishedSecondsMax
+            else { continue }
+            try delete(name)
+        }
+    }
+
+    private static func reason(_ error: any Error) -> String {
+        (error as? Descriptor.Failure)?.description ?? error.localizedDescription
+    }
+}

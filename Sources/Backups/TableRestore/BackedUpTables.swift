@@ -1,0 +1,159 @@
+import ClusterCore
+import Keeper
+import MariaDBClient
+import Tables
+
+/// What a restored server has of the tables that are wanted, and how they are made elsewhere. The server is thrown away afterwards, so
+/// definitions are adapted there: MariaDB itself then writes them down.
+struct BackedUpTables {
+    enum Kind: Equatable {
+        case table, versioned, sequence, view
+
+        var hasRows: Bool { self == .table || self == .versioned }
+    }
+
+    struct Item: Equatable {
+        var name: TableName
+        var kind: Kind
+        var bytes: UInt64
+    }
+
+    let session: SQLSession
+    let request: RestoredTables
+
+    private static let scratch = "wolfscale_restore"
+
+    func find() throws -> [Item] {
+        switch request.selection {
+        case .schema(let schema):
+            let items = try items(in: schema)
+            guard !items.isEmpty else { throw CopyError("there was no schema \(schema) with tables at that moment") }
+            return items
+        case .tables(let names):
+            let ignoresCase = try session.query("SELECT @@lower_case_table_names").scalar != "0"
+            return try names.map { name in
+                let there = try items(in: name.schema)
+                let item = there.first { item in
+                    item.name == name || ignoresCase && item.name.name.lowercased() == name.name.lowercased()
+                }
+                guard let item else {
+                    let others = there.prefix(20).map(\.name.name).joined(separator: ", ")
+                    throw CopyError(
+                        "there was no table \(name) at that moment"
+                            + (others.isEmpty ? "" : "; \(name.schema) had \(others)"))
+                }
+                guard item.kind.hasRows else {
+                    throw CopyError(
+                        "\(name) is no table but a \(item.kind); restore its whole schema: --schema \(name.schema)")
+                }
+                return item
+            }
+        }
+    }
+
+    private func items(in schema: String) throws(SQLError) -> [Item] {
+        try session.execute(
+            """
+            SELECT TABLE_NAME, TABLE_TYPE, COALESCE(DATA_LENGTH + INDEX_LENGTH, 0) FROM information_schema.TABLES \
+            WHERE TABLE_SCHEMA = ? ORDER BY TABLE_NAME
+            """, [.string(schema)]
+        ).rows.compactMap { row in
+            guard let name = row[0] else { return nil }
+            let kind: Kind =
+                switch row[1] {
+                case "VIEW": .view
+                case "SEQUENCE": .sequence
+                case "SYSTEM VERSIONED": .versioned
+                default: .table
+                }
+            return Item(
+                name: TableName(schema: schema, name: name), kind: kind, bytes: row[2].flatMap { UInt64($0) } ?? 0)
+        }
+    }
+
+    // MARK: Definitions
+
+    func definition(ofSchema schema: String, as name: String) throws(SQLError) -> String {
+        let shown = try session.query("SHOW CREATE DATABASE \(SQLSession.quoted(schema))").rows.first ?? []
+        return Self.renamed((shown.count > 1 ? shown[1] : nil) ?? "", "DATABASE", schema, SQLSession.quoted(name))
+    }
+
+    func definition(of item: Item, as name: TableName) throws(SQLError) -> String {
+        var source = item.name
+        if request.areCopies, item.kind != .sequence {
+            if case .tables = request.selection {
+                source = try withoutForeignKeys(item.name)
+            } else {
+                try dropForeignKeysToOtherSchemas(of: item.name)
+            }
+        }
+        let kind = item.kind == .sequence ? "SEQUENCE" : "TABLE"
+        try session.query("USE \(SQLSession.quoted(source.schema))")
+        let shown = try session.query("SHOW CREATE \(kind) \(source.quoted)").rows.first ?? []
+        let text = Self.renamed((shown.count > 1 ? shown[1] : nil) ?? "", kind, source.name, name.quoted)
+        // Sequences are named with their schema, and come along with it.
+        guard case .schema = request.selection else { return text }
+        return text.replacing(
+            "nextval(\(SQLSession.quoted(item.name.schema)).", with: "nextval(\(SQLSession.quoted(name.schema)).")
+    }
+
+    private static func renamed(_ statement: String, _ kind: String, _ old: String, _ new: String) -> String {
+        let head = "CREATE \(kind) \(SQLSession.quoted(old))"
+        return statement.hasPrefix(head) ? "CREATE \(kind) \(new)" + statement.dropFirst(head.count) : statement
+    }
+
+    /// MariaDB leaves them out of such a copy.
+    private func withoutForeignKeys(_ table: TableName) throws(SQLError) -> TableName {
+        let copy = TableName(schema: Self.scratch, name: table.name)
+        try session.query("CREATE DATABASE IF NOT EXISTS \(Self.scratch)")
+        try session.query("CREATE OR REPLACE TABLE \(copy.quoted) LIKE \(table.quoted)")
+        return copy
+    }
+
+    private func dropForeignKeysToOtherSchemas(of table: TableName) throws(SQLError) {
+        let keys = try session.execute(
+            """
+            SELECT CONSTRAINT_NAME FROM information_schema.REFERENTIAL_CONSTRAINTS \
+            WHERE CONSTRAINT_SCHEMA = ? AND TABLE_NAME = ? AND UNIQUE_CONSTRAINT_SCHEMA <> CONSTRAINT_SCHEMA
+            """, [.string(table.schema), .string(table.name)]
+        ).rows.compactMap { $0[0] }
+        for key in keys { try session.query("ALTER TABLE \(table.quoted) DROP FOREIGN KEY \(SQLSession.quoted(key))") }
+    }
+
+    func nextValue(of sequence: Item) throws(SQLError) -> String {
+        try session.query("SELECT next_not_cached_value FROM \(sequence.name.quoted)").scalar ?? "1"
+    }
+
+    // MARK: Triggers, views and routines
+
+    /// Beside the live data, only views: triggers and events of a copy would change live tables.
+    ///
+    /// - Parameter note: Is told what is left out.
+    func programs(_ note: @escaping (String) -> Void) throws(SQLError) -> [DatabaseObject] {
+        func reader(of schema: String) -> ObjectReader {
+            ObjectReader(source: session, includes: { $0 == schema }) { note("not restored: \($0): \($1.message)") }
+        }
+        switch request.selection {
+        case .tables(let names):
+            if request.areCopies { return [] }
+            var triggers: [DatabaseObject] = []
+            for name in names { triggers += try reader(of: name.schema).triggers(of: name) }
+            return triggers
+        case .schema(let schema):
+            let programs = try reader(of: schema).programs()
+            guard request.areCopies else { return try programs + reader(of: schema).events() }
+            let new = request.newName(of: TableName(schema: schema, name: "")).schema
+            var views: [DatabaseObject] = []
+            for var view in programs where view.name.hasPrefix("view ") {
+                if view.statement.contains(SQLSession.quoted(schema) + ".") {
+                    note(
+                        "not restored: \(view.name): it also names another schema, so it would read the present tables")
+                    continue
+                }
+                view.settings[0] = "USE \(SQLSession.quoted(new))"
+                views.append(view)
+            }
+            return views
+        }
+    }
+}

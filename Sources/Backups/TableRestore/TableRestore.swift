@@ -1,0 +1,264 @@
+import ClusterCore
+import Foundation
+import Keeper
+import MariaDBClient
+import Synchronization
+import Tables
+
+/// Copies tables from a restored server into the running cluster, as an ordinary client of the leader. Existing tables stay as they
+/// are.
+package final class TableRestore: Sendable {
+    package struct Table: Codable, Equatable, Sendable {
+        package var table: String
+        package var restoredAs: String
+        package var rows: UInt64
+
+        enum CodingKeys: String, CodingKey {
+            case table, rows
+            case restoredAs = "restored_as"
+        }
+    }
+
+    private enum Created: Equatable, CustomStringConvertible {
+        case table(TableName)
+        case sequence(TableName)
+        case schema(String)
+
+        var description: String {
+            switch self {
+            case .table(let name): "table \(name)"
+            case .sequence(let name): "sequence \(name)"
+            case .schema(let name): "schema \(name)"
+            }
+        }
+    }
+
+    package struct Result: Codable, Sendable {
+        package var tables: [Table] = []
+        /// What came back in another form, or not at all.
+        package var notes: [String] = []
+    }
+
+    private let request: RestoredTables
+    private let cluster: SQLConfiguration
+    /// What an interrupted restore takes back, the last one first.
+    private let created = Mutex<[Created]>([])
+    private let writers = Mutex<RowWriters?>(nil)
+    private let undoing = NSLock()
+
+    package init(_ request: RestoredTables, cluster: SQLConfiguration) {
+        self.request = request
+        self.cluster = cluster
+    }
+
+    // MARK: Before the work
+
+    /// Finds out what would be in the way, before hours of work.
+    package func check() throws {
+        let session = try connect()
+        defer { session.close() }
+        switch request.selection {
+        case .tables(let tables): for table in tables { try requireFree(request.newName(of: table), session) }
+        case .schema(let schema): try requireEmptySchema(newSchema(of: schema), session)
+        }
+    }
+
+    private func newSchema(of schema: String) -> String {
+        request.newName(of: TableName(schema: schema, name: "")).schema
+    }
+
+    private func requireFree(_ table: TableName, _ session: SQLSession) throws {
+        let unfinished = RestoredTables.unfinishedName(of: table)
+        let found = try session.execute(
+            "SELECT TABLE_NAME FROM information_schema.TABLES WHERE TABLE_SCHEMA = ? AND TABLE_NAME IN (?, ?)",
+            [.string(table.schema), .string(table.name), .string(unfinished.name)]
+        ).rows.compactMap { $0[0] }
+        if found.contains(table.name) {
+            throw CopyError(
+                "the table \(table) exists, and nothing is overwritten. Add --as with a new name, as --as \(table)_old")
+        }
+        if !found.isEmpty {
+            throw CopyError(
+                "\(unfinished) is there: another restore is filling it, or was killed. In the second case, run: DROP TABLE \(unfinished.quoted)"
+            )
+        }
+    }
+
+    private func requireEmptySchema(_ schema: String, _ session: SQLSession) throws {
+        let count = try session.execute(
+            "SELECT COUNT(*) FROM information_schema.TABLES WHERE TABLE_SCHEMA = ?", [.string(schema)]
+        ).scalar
+        guard count == "0" else {
+            throw CopyError(
+                "the schema \(schema) has tables, and nothing is overwritten. Add --as with the name of a new schema, as --as \(schema)_old"
+            )
+        }
+    }
+
+    private func connect() throws(SQLError) -> SQLSession {
+        var login = cluster
+        login.initStatements += [
+            "SET NAMES utf8mb4",
+            "SET SESSION sql_mode = 'NO_AUTO_VALUE_ON_ZERO', foreign_key_checks = 0, lock_wait_timeout = 60",
+        ]
+        return try SQLSession(login)
+    }
+
+    // MARK: The work
+
+    /// - Parameters:
+    ///   - source: The restored server. Nobody else uses it, and it is thrown away afterwards.
+    ///   - freeBytes: What the smallest disk has for the new tables, as far as it is known.
+    package func run(from source: SQLConfiguration, freeBytes: UInt64, _ say: (String) -> Void) throws -> Result {
+        let old = try SQLSession(source)
+        defer { old.close() }
+        let backup = BackedUpTables(session: old, request: request)
+        let items = try backup.find()
+        let bytes = items.reduce(0) { $0 + $1.bytes }
+        // Once in the tables, and once in the binary log and the cluster's log.
+        guard freeBytes > bytes * 2 else {
+            throw CopyError(
+                "the tables need about \(bytes * 2 >> 20) MB on each host, and this one has \(freeBytes >> 20) MB free. Make room, and try again"
+            )
+        }
+        let session = try connect()
+        defer { session.close() }
+        var result = Result()
+        do {
+            try createSchemas(items, backup, session)
+            for item in items where item.kind == .sequence {
+                let name = request.newName(of: item.name)
+                try create(.sequence(name), by: try backup.definition(of: item, as: name), session)
+                try session.query("DO SETVAL(\(name.quoted), \(try backup.nextValue(of: item)), 0)")
+            }
+            result.tables = try copyRows(of: items.filter(\.kind.hasRows), backup, session, source, say)
+        } catch {
+            undo()
+            throw explain(error)
+        }
+        // Now the tables are whole, and stay.
+        created.withLock { $0 = [] }
+        var notes: [String] = []
+        do throws(SQLError) {
+            let programs = try backup.programs { notes.append($0) }
+            notes += try createPrograms(programs, session)
+        } catch { notes.append("triggers and views are not restored: \(error)") }
+        result.notes = notes
+        return result
+    }
+
+    private func createSchemas(
+        _ items: [BackedUpTables.Item], _ backup: BackedUpTables, _ session: SQLSession
+    ) throws(SQLError) {
+        for schema in Set(items.map(\.name.schema)).sorted() {
+            let new = newSchema(of: schema)
+            let known = try session.execute(
+                "SELECT 1 FROM information_schema.SCHEMATA WHERE SCHEMA_NAME = ?", [.string(new)])
+            guard known.rows.isEmpty else { continue }
+            try create(.schema(new), by: try backup.definition(ofSchema: schema, as: new), session)
+        }
+    }
+
+    private func create(_ what: Created, by statement: String, _ session: SQLSession) throws(SQLError) {
+        // An interruption may come before the answer.
+        created.withLock { $0.append(what) }
+        do throws(SQLError) { try session.query(statement) } catch {
+            // If it exists, it is somebody else's.
+            if error.kind == .server { created.withLock { $0.removeAll { $0 == what } } }
+            throw error
+        }
+    }
+
+    private func copyRows(
+        of items: [BackedUpTables.Item], _ backup: BackedUpTables, _ session: SQLSession, _ source: SQLConfiguration,
+        _ say: (String) -> Void
+    ) throws -> [Table] {
+        guard !items.isEmpty else { return [] }
+        var login = source
+        login.initStatements += TableRows.settings
+        let reader = try SQLSession(login)
+        defer { reader.close() }
+        let writers = try RowWriters(cluster)
+        self.writers.withLock { $0 = writers }
+        defer { writers.close() }
+        let total = items.reduce(0) { $0 + $1.bytes }
+        var (sent, written): (UInt64, UInt64) = (0, 0)
+        var said = ContinuousClock.now
+        var tables: [Table] = []
+        var renames: [String] = []
+        for item in items {
+            let new = request.newName(of: item.name)
+            let unfinished = RestoredTables.unfinishedName(of: new)
+            try create(.table(unfinished), by: try backup.definition(of: item, as: unfinished), session)
+            try TableRows(schema: item.name.schema, name: item.name.name, isVersioned: item.kind == .versioned).read(
+                reader, into: unfinished.quoted
+            ) { statement in
+                try writers.write(statement)
+                sent += UInt64(statement.count)
+                guard ContinuousClock.now - said > .seconds(5) else { return }
+                said = .now
+                say(
+                    "writing \(item.name) into the cluster: \(sent >> 20) MB"
+                        + (sent < total ? " of about \(total >> 20)" : ""))
+            }
+            let count = try writers.finish()
+            tables.append(Table(table: "\(item.name)", restoredAs: "\(new)", rows: count - written))
+            written = count
+            renames.append("\(unfinished.quoted) TO \(new.quoted)")
+        }
+        // All or none.
+        try session.query("RENAME TABLE " + renames.joined(separator: ", "))
+        return tables
+    }
+
+    /// - Returns: what could not be made.
+    private func createPrograms(_ programs: [DatabaseObject], _ session: SQLSession) throws(SQLError) -> [String] {
+        var notes: [String] = []
+        try ObjectWriter(cluster: session) { notes.append("not restored: \($0): \($1.message)") }.create(programs)
+        return notes
+    }
+
+    private func explain(_ error: any Error) -> any Error {
+        guard let error = error as? SQLError else { return error }
+        if error.isOutcomeUnknown {
+            return CopyError(
+                "the connection to the leader was lost, so the restore has begun in vain. Run it again (\(error))")
+        }
+        return error
+    }
+
+    // MARK: An end before the end
+
+    /// Takes back what is there of an unfinished restore. From any thread.
+    package func undo() {
+        // The command must not end while an interruption removes things.
+        undoing.lock()
+        defer { undoing.unlock() }
+        writers.withLock { $0?.close() }
+        let created = created.withLock { created in
+            defer { created = [] }
+            return created
+        }
+        guard !created.isEmpty else { return }
+        do throws(SQLError) {
+            let session = try connect()
+            defer { session.close() }
+            for what in created.reversed() { try Self.drop(what, session) }
+        } catch {
+            let names = created.map { "\($0)" }.joined(separator: ", ")
+            FileHandle.standardError.write(Data("remove what was restored so far by hand: \(names) (\(error))\n".utf8))
+        }
+    }
+
+    private static func drop(_ what: Created, _ session: SQLSession) throws(SQLError) {
+        switch what {
+        case .table(let name): try session.query("DROP TABLE IF EXISTS \(name.quoted)")
+        case .sequence(let name): try session.query("DROP SEQUENCE IF EXISTS \(name.quoted)")
+        case .schema(let name):
+            // Somebody may use it by now.
+            let tables = try session.execute(
+                "SELECT COUNT(*) FROM information_schema.TABLES WHERE TABLE_SCHEMA = ?", [.string(name)])
+            if tables.scalar == "0" { try session.query("DROP DATABASE IF EXISTS \(SQLSession.quoted(name))") }
+        }
+    }
+}

@@ -1,0 +1,76 @@
+import ClusterCore
+import Foundation
+import Glibc
+import Logging
+import MariaDBClient
+import NodeRuntime
+
+/// Shows that the newest backup can be restored: by restoring it, starting a server on it, and checking every table. Some tables are
+/// compared with this host's database, as of the same transaction.
+package struct BackupCheck {
+    package let catalog: BackupCatalog
+    package let server: ScratchServer
+    package let configuration: Configuration
+    package let logger: Logger
+
+    package init(catalog: BackupCatalog, server: ScratchServer, configuration: Configuration, logger: Logger) {
+        self.catalog = catalog
+        self.server = server
+        self.configuration = configuration
+        self.logger = logger
+    }
+
+    package struct Result: Encodable {
+        package var tables: Int
+        package var position: String
+        /// Those that were compared.
+        package var compared: Int
+    }
+
+    package func run(_ say: @escaping (String) -> Void) async throws -> Result {
+        let begun = Date()
+        var (point, sample) = (try RestorePoint.find(.latest, in: catalog), LiveSample?.none)
+        do {
+            if let taken = try await LiveSample.take(configuration) {
+                point = try await RestoredBackup(catalog: catalog, target: .gtid(taken.gtid)).point(configuration, say)
+                sample = taken
+            }
+        } catch { say("the rows are not compared with this host's: \(error)") }
+        if let newest = try catalog.copies().last, newest.id != point.copy.id {
+            throw CommandFailure(
+                "the newest backup, \(newest.id), cannot be restored, because a part of the log is missing. Make a new one: "
+                    + "wolfscale backup now")
+        }
+        let session = try await ScratchRestore(
+            catalog: catalog, server: server, serverOptions: configuration.database.serverOptions, logger: logger
+        ).run(to: point, say)
+        defer { session.close() }
+        say("checking the tables")
+        let tables = try session.query(
+            """
+            SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE = 'BASE TABLE' \
+            AND TABLE_SCHEMA NOT IN ('information_schema', 'performance_schema', 'sys')
+            """
+        ).rows
+        for table in tables {
+            let name = SQLSession.quoted(table[0] ?? "") + "." + SQLSession.quoted(table[1] ?? "")
+            let answer = try session.query("CHECK TABLE \(name)").rows.last ?? []
+            guard answer.count > 3, answer[2] != "error", answer[3] == "OK" || answer[2] == "note" else {
+                throw CommandFailure(
+                    "the table \(name) is damaged in the backup (\(answer.compactMap { $0 }.joined(separator: " "))). Run CHECK TABLE \(name) on "
+                        + "the cluster's hosts, then make a new backup")
+            }
+        }
+        if let table = try sample?.difference(session) {
+            throw CommandFailure(
+                "the table \(table) has other rows in the backup than at this host, as of \(point.gtid.map { "\($0)" } ?? "then"). Run "
+                    + "`wolfscale verify`, which finds the member that is wrong")
+        }
+        do { try catalog.put(BackupProof(at: begun, copy: point.copy.id, node: configuration.node.id)) } catch {
+            say("the date of this check is not noted: \(error)")
+        }
+        return Result(
+            tables: tables.count, position: try session.query("SELECT @@gtid_binlog_pos").scalar ?? "",
+            compared: sample?.tables.count ?? 0)
+    }
+}

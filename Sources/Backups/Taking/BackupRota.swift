@@ -1,0 +1,81 @@
+import API
+import ClusterCore
+import Foundation
+import NodeRuntime
+import ReplicatedLog
+
+/// Who makes the backups, and who wants one.
+@NodeLoop
+package final class BackupRota: NodePart {
+    package let context: NodeContext
+    /// Nil without a database or a destination.
+    package weak var own: Backups?
+    /// As the leader.
+    private var chosen: NodeNumber?
+    private var keeperSeen = ContinuousClock.now
+    /// An administrator's, until there is another copy than the one that was the newest then.
+    private var request: (name: Int64, after: String?)?
+
+    package init(_ context: NodeContext) { self.context = context }
+
+    /// The leader's choice; nil while none is known.
+    private var keeper: NodeNumber? {
+        guard let leader = consensus.raft.leader else { return nil }
+        return leader == identity.number ? chosen : context.recentReport(of: leader)?.backupKeeper
+    }
+
+    var isOwnTurn: Bool { keeper == identity.number && !context.isStopping }
+
+    /// What the member says that makes them.
+    package var status: BackupStatus? { own?.report ?? keeper.flatMap { context.recentReport(of: $0)?.backup } }
+
+    /// Those that administrators wait for, at any member.
+    var requests: Set<Int64> {
+        Set(
+            (context.reports.keys.map { context.recentReport(of: $0)?.backupAskedMs } + [request?.name]).compactMap {
+                $0
+            })
+    }
+
+    package func fill(_ report: inout PeerReport) {
+        (report.canMakeBackups, report.backup) = (own?.isAble ?? false, own?.report)
+        (report.backupKeeper, report.backupAskedMs) = (chosen, request?.name)
+    }
+
+    package func runPeriodicTasks() {
+        if let newest = status?.lastCopy, newest != request?.after { request = nil }
+        guard consensus.raft.role == .leader else { return chosen = nil }
+        var candidates = context.reports.keys.compactMap { number -> BackupAssignment.Candidate? in
+            guard let report = context.recentReport(of: number), report.canMakeBackups == true else { return nil }
+            return BackupAssignment.Candidate(number: number, isPrimary: report.database == .primary)
+        }
+        if own?.isAble == true {
+            candidates.append(BackupAssignment.Candidate(number: identity.number, isPrimary: true))
+        }
+        // A new leader finds out who is at it.
+        let current = chosen ?? context.reports.keys.first { context.recentReport(of: $0)?.backup != nil }
+        if current == nil || candidates.contains(where: { $0.number == current }) { keeperSeen = .now }
+        let isLost = ContinuousClock.now - keeperSeen > .seconds(60)
+        chosen = BackupAssignment.choose(candidates, current: isLost ? nil : current)
+    }
+
+    /// The member whose turn it is sees the request in this one's reports, and so does the next, if that one fails.
+    package func ask() async throws(AdministrationError) -> BackupStatus {
+        guard configuration.backup.destination != nil else {
+            throw .refused(reason: "there is no backup.destination in this node's configuration")
+        }
+        // The turn may just be going to another member, which has to say so first.
+        let deadline = ContinuousClock.now + .seconds(5)
+        while status == nil, ContinuousClock.now < deadline {
+            do { try await Task.sleep(for: .milliseconds(50)) } catch { break }
+        }
+        guard keeper != nil, let status else {
+            throw .unavailable(reason: "no member can make a backup now; see `wolfscale members`", retryAfterSeconds: 5)
+        }
+        // With the log behind it, the one that is being made has this moment, too.
+        guard status.copyingMB == nil else { return status }
+        request = (Int64(Date().timeIntervalSince1970 * 1_000), status.lastCopy)
+        context.sendReport()
+        return status
+    }
+}

@@ -1,0 +1,301 @@
+import API
+import ClusterCore
+import Foundation
+import Keeper
+import Logging
+import MariaDBClient
+import NodeRuntime
+import ReplicatedLog
+import WANLink
+
+/// Runs the import of another server's data while this node leads. What there is to do is in the cluster's tables, so the next leader
+/// goes on where this one stopped.
+@NodeLoop
+package final class Import {
+    private let context: NodeContext
+    private let driver: DatabaseDriver
+    private var state: ImportTable.State?
+    /// The term in which `state` was read.
+    private var knownSince: Term?
+    private var job: ImportJob?
+    private var work: Task<Void, Never>?
+    private var failure: String?
+    private var failures = 0
+    private var notBefore = ContinuousClock.now
+    private var isAborting = false
+
+    private static let pauseMax = Duration.seconds(30)
+
+    package init(_ context: NodeContext, _ driver: DatabaseDriver) {
+        self.context = context
+        self.driver = driver
+    }
+
+    /// Called now and then.
+    package func run() {
+        guard driver.isPrimary else {
+            job?.cancel()
+            knownSince = nil
+            return
+        }
+        guard work == nil, !isAborting, ContinuousClock.now >= notBefore else { return }
+        let term = context.consensus.raft.term
+        if knownSince == term, state.map({ $0.record.phase == .finished }) ?? true { return }
+        work = Task {
+            do {
+                state = try await load()
+                knownSince = term
+                if let state, state.record.phase != .finished { try await work(on: state) }
+                (failure, failures) = (nil, 0)
+            } catch is CancellationError {
+                // The next leader goes on, or somebody aborted it.
+            } catch {
+                if failure != "\(error)" {
+                    context.logger.warning("the import has stopped, and is tried again: \(error)")
+                }
+                failure = "\(error)"
+                failures += 1
+                notBefore = .now + min(Self.pauseMax, .seconds(1 << min(failures, 5)))
+            }
+            (work, job) = (nil, nil)
+        }
+    }
+
+    package func stop() {
+        work?.cancel()
+        job?.cancel()
+    }
+
+    /// Nil once the import works again.
+    private var currentFailure: String? {
+        guard let progress = job?.progress.now, progress.sourcePosition != GTIDPosition() else { return failure }
+        return progress.transactions > 0 || progress.behindSince == nil ? nil : failure
+    }
+
+    package var warning: String? {
+        guard let failure = currentFailure, let state, state.record.phase != .finished else { return nil }
+        return "the import from \(state.record.source.host) has stopped, and is tried again: \(failure)"
+    }
+
+    // MARK: The work
+
+    private func runner() throws(SQLError) -> SQLRunner {
+        guard let runner = driver.control?.runner else {
+            throw SQLError(kind: .closed, message: "the leader's database does not run")
+        }
+        return runner
+    }
+
+    private func load() async throws(SQLError) -> ImportTable.State? {
+        try await runner().run { session throws(SQLError) in try ImportTable.load(session) }
+    }
+
+    private func work(on state: ImportTable.State) async throws {
+        let administration = driver.server.administration
+        let account = ImportAccount(administration)
+        try await runner().run { session throws(SQLError) in try account.create(session) }
+        let password = try SealedText.open(state.record.source.sealedPassword, key: context.identity.clusterSecret)
+        let job = ImportJob(
+            ImportJob.Settings(
+                cluster: account.login, administration: administration,
+                source: state.record.source.login(password: password), sourcePassword: password,
+                directory: context.configuration.node.dataDirectory + "/import", isCareful: failures > 0))
+        self.job = job
+        context.logger.notice(
+            "importing", metadata: ["from": "\(state.record.source.host):\(state.record.source.port)"])
+        let result: Result<Void, any Error>
+        do { result = .success(try await BlockingThread.run("import") { try job.run() }) } catch {
+            result = .failure(error)
+        }
+        // On this server alone; a leader that follows makes its own.
+        do { try await runner().run { session throws(SQLError) in try account.drop(session) } } catch {
+            context.logger.info("an account is left behind: \(account.login.user)", metadata: ["error": "\(error)"])
+        }
+        self.state = try await load() ?? self.state
+        try result.get()
+        if self.state?.record.phase == .finished {
+            context.logger.notice("the import is finished")
+            context.record(
+                "import", "the data of \(state.record.source.host):\(state.record.source.port) is in the cluster")
+        }
+    }
+
+    // MARK: What people ask for
+
+    package func answer(_ request: ImportRequest) async throws(AdministrationError) -> ImportStatus {
+        guard driver.isPrimary else {
+            throw .unavailable(reason: "the leader's database takes no writes now", retryAfterSeconds: 2)
+        }
+        do {
+            if knownSince != context.consensus.raft.term, work == nil { state = try await load() }
+            switch request.action {
+            case .status: break
+            case .start: try await start(request)
+            case .finish: try await finish(skippingComparison: request.skipComparison == true)
+            case .abort:
+                var status = ImportStatus(phase: .none)
+                status.notes = try await abort(keepingData: request.keepData == true)
+                return status
+            }
+        } catch let error as AdministrationError { throw error } catch { throw .refused(reason: "\(error)") }
+        return status
+    }
+
+    private var status: ImportStatus {
+        guard let record = state?.record else { return ImportStatus(phase: .none) }
+        let phase: ImportStatus.Phase =
+            switch record.phase {
+            case .copying: .copying
+            case .following: .following
+            case .finished: .finished
+            }
+        var status = ImportStatus(phase: phase, from: "\(record.source.host):\(record.source.port)")
+        status.failure = currentFailure ?? record.failure
+        status.isFinishing = record.wantsFinish && record.phase != .finished
+        status.notes = state?.notes ?? []
+        guard let progress = job?.progress.now else { return status }
+        status.phase = progress.sourcePosition.isEmpty ? phase : .following
+        status.step = progress.step
+        status.copiedMB = progress.copiedBytes >> 20
+        status.totalMB = progress.totalBytes >> 20
+        status.transactions = progress.transactions
+        status.position = "\(progress.position)"
+        status.sourcePosition = "\(progress.sourcePosition)"
+        status.behindSeconds = progress.behindSince.map { (ContinuousClock.now - $0) / .seconds(1) }
+        status.notes = progress.notes
+        return status
+    }
+
+    private func start(_ request: ImportRequest) async throws {
+        if let record = state?.record, record.phase != .finished {
+            throw AdministrationError.refused(
+                reason: "an import from \(record.source.host) is under way; `wolfscale import abort` ends it")
+        }
+        guard let text = request.from, let address = PeerAddress(text), let user = request.user else {
+            throw AdministrationError.invalid(reason: "an import needs the source's host:port and a user")
+        }
+        let password = request.password ?? ""
+        let source = ImportSource(
+            host: address.host, port: address.port, user: user, usesTLS: request.usesTLS == true,
+            scope: ImportScope(databases: request.databases.map { Set($0) }),
+            sealedPassword: SealedText.seal(password, key: context.identity.clusterSecret))
+        let administration = driver.server.administration
+        let new = try await BlockingThread.run("import-check") {
+            try ImportPrograms.check()
+            let login = source.login(password: password)
+            let there = try SQLSession(login)
+            let here = try SQLSession(administration)
+            defer {
+                there.close()
+                here.close()
+            }
+            try ImportSource.check(there, login, source.scope)
+            try ImportSource.checkCluster(here, against: there, source.scope)
+            let state = ImportTable.State(record: ImportRecord(source: source))
+            try ImportTable.save(state, here)
+            return state
+        }
+        (state, failure, failures, notBefore) = (new, nil, 0, .now)
+        knownSince = nil
+        run()
+    }
+
+    private func finish(skippingComparison: Bool) async throws {
+        guard var state = try await load(), state.record.phase != .finished else {
+            throw AdministrationError.refused(
+                reason: "there is no import to finish; `wolfscale import start` begins one")
+        }
+        guard state.record.phase == .following else {
+            throw AdministrationError.refused(reason: "the data is still being copied; see `wolfscale import status`")
+        }
+        (state.record.wantsFinish, state.record.skipsComparison, state.record.failure) = (true, skippingComparison, nil)
+        let record = state.record
+        try await runner().run { session throws(SQLError) in try ImportTable.note(record, session) }
+        self.state = state
+        (failure, notBefore) = (nil, .now)
+        job?.finish(skippingComparison: skippingComparison)
+    }
+
+    /// - Returns: what is left to do for a person.
+    private func abort(keepingData: Bool) async throws -> [String] {
+        isAborting = true
+        defer { isAborting = false }
+        job?.cancel()
+        await work?.value
+        guard let state = try await load() else {
+            throw AdministrationError.refused(reason: "there is no import")
+        }
+        let source = state.record.source
+        guard state.record.phase != .finished else {
+            throw AdministrationError.refused(reason: "the import from \(source.host) is finished; its data stays")
+        }
+        let administration = driver.server.administration
+        let login = source.login(
+            password: try SealedText.open(source.sealedPassword, key: context.identity.clusterSecret))
+        let notes = try await BlockingThread.run("import-abort") {
+            var notes: [String] = []
+            do {
+                if state.record.hasClosedSource {
+                    try ImportSource.reopen(state.record, login)
+                } else {
+                    try SQLSession(login).close()
+                }
+            } catch {
+                guard keepingData else {
+                    throw ImportError(
+                        "\(source.host) does not answer as it should, so the cluster may have the only copy of its data: \(error). "
+                            + "`wolfscale import abort --keep-data` ends the import and keeps the data")
+                }
+                notes.append("\(source.host) may still be read-only. Run there: SET GLOBAL read_only = OFF")
+            }
+            let session = try SQLSession(administration)
+            defer { session.close() }
+            if !keepingData {
+                for name in state.databases { try session.query("DROP DATABASE IF EXISTS \(SQLSession.quoted(name))") }
+            }
+            try ImportTable.delete(session)
+            return notes
+        }
+        (self.state, failure) = (nil, nil)
+        return notes
+    }
+}
+
+/// An account for the time of an import. Unlike the agent's own, it cannot write to a server that has become a replica.
+private struct ImportAccount: Sendable {
+    let login: SQLConfiguration
+    private let name: String
+
+    init(_ administration: SQLConfiguration) {
+        var login = administration
+        login.user = "wolfscale_import"
+        login.password = "Ws1-" + (0..<24).map { _ in String(UInt8.random(in: 0...255), radix: 16) }.joined()
+        login.initStatements = []
+        login.readTimeout = nil
+        self.login = login
+        let host = if case .unix = administration.address { "localhost" } else { "%" }
+        name = "'\(login.user)'@'\(host)'"
+    }
+
+    func create(_ session: SQLSession) throws(SQLError) {
+        try unlogged(session) { session throws(SQLError) in
+            try session.query("CREATE OR REPLACE USER \(name) IDENTIFIED BY '\(login.password ?? "")'")
+            try session.query("GRANT ALL PRIVILEGES ON *.* TO \(name)")
+            try session.query("REVOKE SUPER, READ_ONLY ADMIN ON *.* FROM \(name)")
+        }
+    }
+
+    func drop(_ session: SQLSession) throws(SQLError) {
+        try unlogged(session) { session throws(SQLError) in try session.query("DROP USER IF EXISTS \(name)") }
+    }
+
+    private func unlogged(
+        _ session: SQLSession, _ body: (SQLSession) throws(SQLError) -> Void
+    ) throws(SQLError) {
+        try session.query("SET SESSION sql_log_bin = 0")
+        let result: Result<Void, SQLError>
+        do throws(SQLError) { result = .success(try body(session)) } catch { result = .failure(error) }
+        try session.query("SET SESSION sql_log_bin = 1")
+        try result.get()
+    }
+}

@@ -1,0 +1,179 @@
+import ClusterCore
+import MariaDBClient
+import Tables
+
+/// The last steps of an import: compare the rows, close the source, take over its last transaction.
+struct ImportCutover {
+    private enum Stage {
+        case waiting
+        /// The source's rows are held as of a transaction. The cluster's must be looked at right there.
+        case aligning(SQLSession)
+        case comparing(ImportComparison)
+        case compared
+        /// The source takes no more writes, unless an account has special privileges.
+        case closed(since: ContinuousClock.Instant, writtenAt: ContinuousClock.Instant)
+    }
+
+    private var stage = Stage.waiting
+    private var record: ImportRecord
+    var skipsComparison: Bool {
+        get { record.skipsComparison }
+        set { record.skipsComparison = newValue }
+    }
+    private var hasBegun = false
+    private let settings: ImportJob.Settings
+    private let source: SQLSession
+    private let progress: ImportProgress
+    /// The transaction at which the cluster must be looked at.
+    private(set) var target: GTIDPosition?
+
+    /// Clients can write nowhere for so long at most.
+    private static let closedMax = Duration.seconds(20)
+    private static let behindMax = Duration.seconds(2)
+    /// The closed source counts as quiet when nothing was written for so long.
+    private static let quietMin = Duration.milliseconds(500)
+    private static let stillWrittenMax = Duration.seconds(3)
+
+    init(_ record: ImportRecord, settings: ImportJob.Settings, source: SQLSession, progress: ImportProgress) {
+        self.record = record
+        self.settings = settings
+        self.source = source
+        self.progress = progress
+    }
+
+    var comparison: ImportComparison? { if case .comparing(let comparison) = stage { comparison } else { nil } }
+    var isUrgent: Bool { if case .closed = stage { true } else { false } }
+    func isReached(_ position: GTIDPosition) -> Bool { target.map { position.covers($0) } ?? false }
+
+    /// Does what can be done now.
+    ///
+    /// - Parameters:
+    ///   - position: What the cluster has of the source.
+    ///   - session: At the leader, with no transaction open.
+    /// - Returns: whether the import is finished.
+    mutating func advance(at position: GTIDPosition, _ session: SQLSession) throws -> Bool {
+        switch stage {
+        case .waiting:
+            (record.wantsFinish, record.failure, hasBegun) = (true, nil, true)
+            // Another leader may have closed the source before.
+            guard !record.skipsComparison, !record.hasClosedSource else {
+                stage = .compared
+                return false
+            }
+            guard !isFarBehind else { return false }
+            let snapshot = try ImportSource.snapshot(settings.source)
+            target = try Self.position(of: snapshot)
+            stage = .aligning(snapshot)
+        case .aligning(let snapshot):
+            guard isReached(position) else { return false }
+            // The source logs a transaction before others see it, so the cluster may have one that the snapshot lacks.
+            guard let wanted = target, wanted.covers(position) else {
+                snapshot.close()
+                (target, stage) = (nil, .waiting)
+                return false
+            }
+            let comparison = ImportComparison(
+                source: snapshot, cluster: try ImportSource.snapshot(settings.cluster), scope: record.source.scope,
+                progress: progress)
+            comparison.start()
+            target = nil
+            stage = .comparing(comparison)
+        case .comparing(let comparison):
+            guard let result = comparison.result else { return false }
+            let differences = try result.get()
+            guard differences.isEmpty else {
+                throw ImportError(
+                    "the rows differ in \(differences.joined(separator: ", ")). Has somebody written to "
+                        + "these tables in the cluster? Undo that, or use "
+                        + "`wolfscale import finish --skip-comparison`")
+            }
+            stage = .compared
+        case .compared:
+            guard !isFarBehind else { return false }
+            progress.update { $0.step = "closing the source" }
+            record.hasClosedSource = true
+            record.hasStoppedEvents = try ImportSource.runsEvents(source)
+            try ImportTable.note(record, session)
+            do { try ImportSource.setReadOnly(true, settings.source) } catch {
+                throw ImportError("the source could not be closed: \(error)")
+            }
+            if record.hasStoppedEvents == true {
+                // Those of privileged accounts would write on.
+                do { try ImportSource.setEvents(false, settings.source) } catch {
+                    progress.note("events still run at the source: \(error)")
+                }
+            }
+            target = try ImportSource.position(source)
+            stage = .closed(since: .now, writtenAt: .now)
+        case .closed(let since, let writtenAt):
+            let last = try ImportSource.position(source)
+            guard last == target else {
+                guard .now - since < Self.stillWrittenMax else { throw try stillWritten() }
+                (target, stage) = (last, .closed(since: since, writtenAt: .now))
+                return false
+            }
+            guard isReached(position) else {
+                if .now - since < Self.closedMax { return false }
+                throw ImportError(
+                    "the last writes did not reach the cluster within 20 s, so the source is open again. Run "
+                        + "`wolfscale import finish` again when fewer clients write")
+            }
+            guard .now - writtenAt > Self.quietMin else { return false }
+            let administrator = try SQLSession(settings.administration)
+            defer { administrator.close() }
+            try ImportTable.requireLeader(administrator)
+            try ImportObjects(
+                source: source, cluster: administrator, scope: record.source.scope, progress: progress
+            ).copyEvents()
+            let writers = try ImportSource.writersDespiteReadOnly(source)
+            if !writers.isEmpty {
+                progress.note("move these clients now, or their writes to the source are lost: \(writers)")
+            }
+            record.phase = .finished
+            try ImportTable.note(record, session)
+            progress.update { ($0.step, $0.behindSince, $0.position) = ("finished", nil, position) }
+            return true
+        }
+        return false
+    }
+
+    private func stillWritten() throws -> ImportError {
+        let writers = try ImportSource.writersDespiteReadOnly(source)
+        return ImportError(
+            "some clients may write although the source is read-only\(writers.isEmpty ? "" : ": \(writers)"). "
+                + "Stop these clients, then run `wolfscale import finish` again. Until then, the source stays open")
+    }
+
+    private var isFarBehind: Bool { progress.now.behindSince.map { .now - $0 > Self.behindMax } ?? false }
+
+    /// Withdraws the request to finish after a failure, so that the source is not closed when nobody expects it.
+    mutating func giveUp(_ reason: String) throws {
+        guard hasBegun else { return }
+        let session = try SQLSession(settings.cluster)
+        defer { session.close() }
+        (record.wantsFinish, record.failure) = (false, reason)
+        try ImportTable.note(record, session)
+        do { try reopen(session) } catch {
+            throw ImportError("\(reason). The source is still read-only: \(error)")
+        }
+    }
+
+    /// The source goes on as before, unless it was closed for good.
+    mutating func reopen(_ session: SQLSession) throws {
+        guard record.hasClosedSource, !record.wantsFinish else { return }
+        try ImportSource.reopen(record, settings.source)
+        record.hasClosedSource = false
+        try ImportTable.note(record, session)
+    }
+
+    // MARK: The state as of one transaction
+
+    private static func position(of snapshot: SQLSession) throws -> GTIDPosition {
+        guard let position = try RowSnapshot.position(of: snapshot) else {
+            throw ImportError(
+                "the source does not say to which transaction its rows belong. Use `wolfscale import finish --skip-comparison`"
+            )
+        }
+        return position
+    }
+}

@@ -1,0 +1,123 @@
+import Foundation
+import Glibc
+import Keeper
+import MariaDBClient
+import NodeRuntime
+
+/// Children of an import, and their files. Ends them all when the import stops.
+final class ImportPrograms: Sendable {
+    private let children = ChildList()
+    let directory: String
+    let sourceOptions: String
+    let clusterOptions: String
+    let log: String
+
+    /// - Parameter directory: For files that only this needs; made anew.
+    init(directory: String, source: String, cluster: SQLConfiguration) throws {
+        self.directory = directory
+        sourceOptions = directory + "/source.cnf"
+        clusterOptions = directory + "/cluster.cnf"
+        log = directory + "/programs.log"
+        if FileManager.default.fileExists(atPath: directory) { try FileManager.default.removeItem(atPath: directory) }
+        try FileManager.default.createDirectory(
+            atPath: directory, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
+        let place =
+            switch cluster.address {
+            case .unix(let path): "socket=\(path)"
+            case .tcp(let host, let port): "host=\(host)\nport=\(port)\nprotocol=tcp"
+            }
+        let target = """
+            [client]
+            \(place)
+            user="\(cluster.user)"
+            password="\(cluster.password ?? "")"
+            max-allowed-packet=1G
+
+            """
+        try Self.write(source, to: sourceOptions)
+        try Self.write(target, to: clusterOptions)
+    }
+
+    private static func write(_ text: String, to path: String) throws(ImportError) {
+        guard
+            FileManager.default.createFile(
+                atPath: path, contents: Data(text.utf8), attributes: [.posixPermissions: 0o600])
+        else { throw ImportError("cannot write \(path)") }
+    }
+
+    func start(_ arguments: [String], input: Descriptor? = nil, output: Descriptor? = nil) throws -> pid_t {
+        guard let program = arguments.first.flatMap({ Self.find($0) }) else {
+            throw ImportError(
+                "\(arguments[0]) is missing on this host. Install the package mariadb-client on all members")
+        }
+        let child = try ChildProcess.spawn([program] + arguments.dropFirst(), log: log, input: input, output: output)
+        try children.add(child)
+        return child
+    }
+
+    func wait(for child: pid_t) -> Int32? {
+        defer { children.remove(child) }
+        return ChildProcess.wait(for: child)
+    }
+
+    func end(_ child: pid_t) {
+        kill(child, SIGKILL)
+        _ = wait(for: child)
+    }
+
+    func endAll() { children.endAll() }
+
+    // MARK: Copies
+
+    func startClient(input: Descriptor) throws -> pid_t {
+        try start(["mariadb", "--defaults-file=" + clusterOptions], input: input)
+    }
+
+    /// Thousands of tables are too many for a command line.
+    func dumpOptions(_ name: String, leavingOut tables: [String], leavingOutRows: [String]) throws -> String {
+        let file = "\(directory)/\(name).cnf"
+        // Without quotes, `#` would begin a comment.
+        func option(_ name: String, _ table: String) -> String {
+            "\(name)=\"\(table.replacing("\\", with: "\\\\").replacing("\"", with: "\\\""))\""
+        }
+        let lines =
+            ["!include \(sourceOptions)", "[mariadb-dump]"] + tables.map { option("ignore-table", $0) }
+            + leavingOutRows.map { option("ignore-table-data", $0) } + [""]
+        try Self.write(lines.joined(separator: "\n"), to: file)
+        return "--defaults-file=" + file
+    }
+
+    func finish(_ children: [pid_t]) throws {
+        guard children.map({ wait(for: $0) }).allSatisfy({ $0 == 0 }) else {
+            throw ImportError("the copy failed: \(lastError)")
+        }
+    }
+
+    var lastError: String { CopyDonor.lastError(log) }
+
+    /// Programs before 10.11 do not know all that an import needs.
+    static func check() throws {
+        let advice = "Install the package mariadb-client, release 10.11 or later, on all members"
+        for name in ["mariadb", "mariadb-binlog", "mariadb-dump"] where find(name) == nil {
+            throw ImportError("\(name) is missing on the leader's host. \(advice)")
+        }
+        let (output, input) = try Descriptor.pipe()
+        defer { output.close() }
+        let child = try ChildProcess.spawn([find("mariadb-dump") ?? "", "--version"], log: "/dev/null", output: input)
+        input.close()
+        let text = String(decoding: try output.read(upTo: 1_000), as: UTF8.self)
+        _ = ChildProcess.wait(for: child)
+        guard let match = text.firstMatch(of: /([0-9]+)\.([0-9]+)\.[0-9]+-MariaDB/), let major = Int(match.1),
+            let minor = Int(match.2), (major, minor) >= (10, 11)
+        else {
+            throw ImportError("mariadb-dump on the leader's host is too old. \(advice)")
+        }
+    }
+
+    static func find(_ program: String) -> String? {
+        let path = ProcessInfo.processInfo.environment["PATH"] ?? ""
+        return (path.split(separator: ":").map(String.init) + ["/usr/bin"]).map { "\($0)/\(program)" }.first {
+            FileManager.default.isExecutableFile(atPath: $0)
+        }
+    }
+}

@@ -1,0 +1,133 @@
+import ClusterCore
+import Foundation
+import MariaDBClient
+
+/// Where the cluster keeps an import: one row, replicated like all others. A new leader finds it and goes on.
+enum ImportTable {
+    struct State: Sendable, Equatable {
+        var record: ImportRecord
+        /// Of the source: everything through here is in the cluster.
+        var position = GTIDPosition()
+        /// A definition that was begun.
+        var unfinished: GTID?
+        /// Where the source was when the copy was complete.
+        var copyEnd = GTIDPosition()
+        /// What was not taken over.
+        var notes: [String] = []
+        /// Those that the copy made.
+        var databases: [String] { record.databases }
+
+        init(record: ImportRecord) { self.record = record }
+    }
+
+    private static let name = "mysql.wolfscale_import"
+
+    /// - Returns: nil if there was never an import, or it was aborted.
+    static func load(_ session: SQLSession) throws(SQLError) -> State? {
+        let rows: [[String?]]
+        do throws(SQLError) {
+            rows = try session.query("SELECT record, position, unfinished, copy_end, notes FROM \(name) WHERE id = 1")
+                .rows
+        } catch {
+            if error.errno == 1146 { return nil }
+            throw error
+        }
+        guard let row = rows.first, let text = row[0] else { return nil }
+        do {
+            let record = try JSONDecoder().decode(ImportRecord.self, from: Data(text.utf8))
+            var state = State(record: record)
+            state.position = GTIDPosition(row[1] ?? "") ?? GTIDPosition()
+            state.unfinished = GTID(row[2] ?? "")
+            state.copyEnd = GTIDPosition(row[3] ?? "") ?? GTIDPosition()
+            state.notes = (row[4] ?? "").split(separator: "\n").map(String.init)
+            return state
+        } catch {
+            throw SQLError(kind: .client, message: "\(name) was not written by this release: \(error)")
+        }
+    }
+
+    private static func text(_ record: ImportRecord) throws(SQLError) -> String {
+        do { return String(decoding: try JSONEncoder().encode(record), as: UTF8.self) } catch {
+            throw SQLError(kind: .client, message: "\(error)")
+        }
+    }
+
+    /// Changes what is known of the import, and leaves its position alone.
+    static func note(_ record: ImportRecord, _ session: SQLSession) throws(SQLError) {
+        _ = try session.execute("UPDATE \(name) SET record = ? WHERE id = 1", [.string(try text(record))])
+    }
+
+    static func save(_ state: State, _ session: SQLSession) throws(SQLError) {
+        try session.query(
+            """
+            CREATE TABLE IF NOT EXISTS \(name) (id TINYINT PRIMARY KEY, record TEXT NOT NULL, position TEXT NOT NULL, \
+            unfinished VARCHAR(50), copy_end TEXT NOT NULL, notes MEDIUMTEXT NOT NULL) ENGINE=InnoDB CHARACTER SET utf8mb4
+            """)
+        _ = try session.execute(
+            "REPLACE INTO \(name) VALUES (1, ?, ?, ?, ?, ?)",
+            [
+                .string(try text(state.record)), .string("\(state.position)"),
+                state.unfinished.map { .string("\($0)") } ?? .null,
+                .string("\(state.copyEnd)"), .string(Self.text(state.notes)),
+            ])
+    }
+
+    private static func text(_ notes: [String]) -> String {
+        notes.map { $0.replacing("\n", with: " ") }.joined(separator: "\n")
+    }
+
+    static func note(_ notes: [String], _ session: SQLSession) throws(SQLError) {
+        _ = try session.execute("UPDATE \(name) SET notes = ? WHERE id = 1", [.string(text(notes))])
+    }
+
+    /// Accounts with all privileges could write to a replica.
+    static func requireLeader(_ session: SQLSession) throws(SQLError) {
+        guard try session.query("SELECT @@global.read_only").scalar == "0" else {
+            throw SQLError(kind: .server, errno: 1290, message: "the server is read-only")
+        }
+    }
+
+    static func delete(_ session: SQLSession) throws(SQLError) {
+        try session.query("DROP TABLE IF EXISTS \(name)")
+    }
+
+    static func note(position: GTIDPosition, _ session: SQLSession) throws(SQLError) {
+        try session.query("UPDATE \(name) SET position = '\(position)', unfinished = NULL WHERE id = 1")
+    }
+
+    static func note(unfinished gtid: GTID, _ session: SQLSession) throws(SQLError) {
+        // The statements of the source may have switched autocommit off.
+        try session.query("START TRANSACTION")
+        try session.query("UPDATE \(name) SET unfinished = '\(gtid)' WHERE id = 1")
+        try session.query("COMMIT")
+    }
+}
+
+/// An import, as the cluster remembers it.
+struct ImportRecord: Codable, Sendable, Equatable {
+    enum Phase: String, Codable, Sendable {
+        case copying, following, finished
+    }
+
+    var phase = Phase.copying
+    /// What the copy makes, and what is removed if the import is aborted.
+    var databases: [String] = []
+    var source: ImportSource
+    /// Somebody has asked to finish.
+    var wantsFinish = false
+    /// The rows need not be compared first.
+    var skipsComparison = false
+    /// The source was made read-only here, so it is opened again if the import cannot be finished.
+    var hasClosedSource = false
+    /// The source ran events before. Nil in a record of an earlier release.
+    var hasStoppedEvents: Bool?
+    /// Why it was not finished when somebody asked.
+    var failure: String?
+
+    init(source: ImportSource) { self.source = source }
+}
+
+struct ImportError: Error, CustomStringConvertible, Equatable {
+    var description: String
+    init(_ description: String) { self.description = description }
+}

@@ -1,0 +1,191 @@
+import ClusterCore
+import Keeper
+import MariaDBClient
+
+/// Carries out the source's transactions on the leader, as an ordinary client.
+///
+/// The position is in a table, and changes in the same transaction as the rows. So it is right whatever fails, and it moves with the
+/// leader.
+struct SourceApplier {
+    private let session: SQLSession
+    private let administrator: SQLSession
+    private let scope: ImportScope
+    private let progress: ImportProgress
+    /// Everything through here is committed in the cluster.
+    private(set) var position: GTIDPosition
+    private(set) var transactions = 0
+
+    /// What this session has done of the open transaction, which may be several of the source's.
+    private var applied: GTIDPosition
+    private var pending = 0
+    private var pendingBytes = 0
+    private var group: (gtid: GTID, isDefinition: Bool)?
+    private var isOpen = false
+    private var database = ""
+    /// A definition that an earlier attempt may have carried out.
+    private let unfinished: GTID?
+    /// What exists already may come from the copy: it was made while the source went on.
+    private let copyEnd: GTIDPosition
+
+    private let isCareful: Bool
+    private static let pendingMax = 500
+    private static let pendingBytesMax = 4 << 20
+
+    /// - Parameter isCareful: Takes the source's transactions one by one at first, so that one that fails holds up no other.
+    init(
+        _ session: SQLSession, _ administrator: SQLSession, _ scope: ImportScope, from state: ImportTable.State,
+        _ progress: ImportProgress, isCareful: Bool
+    ) {
+        self.session = session
+        self.administrator = administrator
+        self.scope = scope
+        position = state.position
+        applied = state.position
+        unfinished = state.unfinished
+        copyEnd = state.copyEnd
+        self.progress = progress
+        self.isCareful = isCareful
+    }
+
+    /// Whether more can be taken before ``flush()``.
+    var isFull: Bool {
+        pending >= (isCareful && transactions < 1_000 ? 1 : Self.pendingMax) || pendingBytes >= Self.pendingBytesMax
+    }
+    /// Whether everything taken in is committed, and no transaction is half done.
+    var isClean: Bool { pending == 0 && group == nil }
+
+    mutating func apply(_ step: SourceLogParser.Step) throws(ImportError) {
+        switch step {
+        case .begin(let gtid, let isDefinition):
+            // A definition commits what is open.
+            if isDefinition {
+                try flush()
+                try run { session throws(SQLError) in try ImportTable.note(unfinished: gtid, session) }
+            }
+            group = (gtid, isDefinition)
+        case .setting(let text):
+            guard !text.starts(with: "XA ".utf8) else {
+                throw ImportError(
+                    "\(name) is a distributed one (XA), and an import cannot take it over. Run `wolfscale import abort`, and begin "
+                        + "again while no client uses XA")
+            }
+            try run { session throws(SQLError) in _ = try session.query(bytes: text) }
+        case .use(let name, let statement):
+            database = name
+            guard scope.includes(name) else { return try leaveDatabase() }
+            do throws(SQLError) { try session.query(bytes: statement) } catch {
+                guard error.errno == Self.unknownDatabase else { throw trouble(error) }
+                try leaveDatabase()
+            }
+        case .rows(let text, let databases):
+            let wanted = databases.filter(scope.includes)
+            guard databases.isEmpty || !wanted.isEmpty else { return }
+            guard wanted.count == databases.count else {
+                throw ImportError(
+                    "\(name) changes rows in databases that are imported and in others (\(databases.sorted().joined(separator: ", "))) "
+                        + "at once. Import them together")
+            }
+            try begin()
+            try run { session throws(SQLError) in _ = try session.query(bytes: text) }
+            pendingBytes += text.count
+        case .statement(let text):
+            switch scope.judge(text, in: database) {
+            case .skip: return
+            case .account: try changeAccount(text)
+            case .run where group?.isDefinition == true: try define(text, session)
+            case .run:
+                try begin()
+                try run { session throws(SQLError) in _ = try session.query(bytes: text) }
+                pendingBytes += text.count
+            }
+        case .end:
+            guard let done = group else { return }
+            applied.advance(to: done.gtid)
+            pending += 1
+            group = nil
+            if done.isDefinition { try flush() }
+        case .undone:
+            guard let done = group else { return }
+            guard pending == 0 else { throw ImportError("\(name) was undone at the source; taking it alone") }
+            try run { session throws(SQLError) in _ = try session.query("ROLLBACK") }
+            (isOpen, group) = (false, nil)
+            applied.advance(to: done.gtid)
+            pending += 1
+        }
+    }
+
+    /// Commits what was taken in, unless one of the source's transactions is only half there.
+    mutating func flush() throws(ImportError) {
+        guard pending > 0, group == nil else { return }
+        try begin()
+        let applied = applied
+        try run { session throws(SQLError) in
+            try ImportTable.note(position: applied, session)
+            try session.query("COMMIT")
+        }
+        isOpen = false
+        position = applied
+        transactions += pending
+        (pending, pendingBytes) = (0, 0)
+    }
+
+    /// Names without a database must find nothing, instead of another database's tables.
+    private func leaveDatabase() throws(ImportError) {
+        try run { session throws(SQLError) in _ = try session.query("USE information_schema") }
+    }
+
+    private mutating func begin() throws(ImportError) {
+        guard !isOpen else { return }
+        try run { session throws(SQLError) in _ = try session.query("START TRANSACTION") }
+        isOpen = true
+    }
+
+    /// `CREATE TABLE … SELECT` has rows after the definition: they are committed with the position.
+    private mutating func define(_ text: [UInt8], _ session: SQLSession) throws(ImportError) {
+        do throws(SQLError) {
+            try ImportTable.requireLeader(session)
+            try session.query(bytes: text)
+        } catch {
+            let mayBeDone = group?.gtid == unfinished || group.map { copyEnd.covers($0.gtid) } ?? false
+            guard mayBeDone, Self.alreadyDone.contains(error.errno) else { throw trouble(error) }
+        }
+        isOpen = false
+    }
+
+    /// The cluster may lack an account, or a plugin that it needs.
+    private mutating func changeAccount(_ text: [UInt8]) throws(ImportError) {
+        do throws(SQLError) {
+            try ImportTable.requireLeader(administrator)
+            try administrator.query(bytes: text)
+        } catch {
+            guard error.kind == .server, error.errno != 1290 else { throw trouble(error) }
+            // The statement may hold a password.
+            let verb = String(decoding: text.prefix { $0 != UInt8(ascii: " ") }, as: UTF8.self).uppercased()
+            progress.note("not taken over: a change of an account (\(verb)): \(error.message)")
+        }
+    }
+
+    private static let unknownDatabase: UInt32 = 1049
+    /// Of statements that create what exists, or drop what does not.
+    private static let alreadyDone: Set<UInt32> = [
+        1007, 1008, 1050, 1051, 1060, 1061, 1091, 1304, 1305, 1359, 1360, 1396, 1826, 4091, 4092,
+    ]
+
+    private var name: String { "the source's transaction \(group.map { "\($0.gtid)" } ?? "after \(applied)")" }
+
+    private func run(_ body: (SQLSession) throws(SQLError) -> Void) throws(ImportError) {
+        do throws(SQLError) { try body(session) } catch { throw trouble(error) }
+    }
+
+    private func trouble(_ error: SQLError) -> ImportError {
+        switch error.errno {
+        case 1290: ImportError("the leader takes no writes now")
+        case 1062, 1032, 1146, 1054:
+            ImportError(
+                "\(name) does not fit the data in the cluster: \(error.message). Has somebody written to the imported databases? "
+                    + "Undo that, or run `wolfscale import abort` and begin again. Clients of the source that use temporary tables need "
+                    + "binlog_format = ROW")
+        default: ImportError("\(name) failed: \(error)")
+        }
+    }
+}

@@ -1,0 +1,79 @@
+import ClusterCore
+import NodeRuntime
+import Probes
+
+/// Whether this site does its part, looked at twice a second.
+extension BridgeDriver {
+    /// What passes by itself is not worth a word.
+    private static let passing = Duration.seconds(1)
+    private static let captureStillMax = Duration.seconds(2)
+    private static let applierStillMax = Duration.seconds(60)
+
+    func lookForProblem() {
+        let now = ContinuousClock.now
+        let found = SiteProblem.find(view(now))
+        // The words may change while it lasts.
+        let lasting = problemClock.look(found == nil ? nil : "", now: now)
+        problem = lasting >= Self.passing ? found : nil
+    }
+
+    /// Whether applications can write at this site now.
+    package var isWritable: Bool {
+        isSource && bridge.site.takesWrites
+            && site.endpoints.contains { endpoint in
+                endpoint.tracker.assessment.verdict.isUsable && endpoint.observation?.isReadOnly == false
+            }
+    }
+
+    private func view(_ now: ContinuousClock.Instant) -> SiteProblem.View {
+        let membership = consensus.raft.membership
+        let other = membership.members.first { $0.number != settings.number && $0.role.hasDatabase }
+        return SiteProblem.View(
+            state: named(bridge.state), isSource: consensus.raft.role == .leader,
+            noNode: site.choice.id == nil
+                ? SiteProblem.list(site.endpoints.map { ($0.name, $0.tracker.assessment) }) : nil,
+            hasNoComponent: site.endpoints.contains { $0.tracker.assessment.verdict == .nonPrimary },
+            isWritable: isWritable, standstill: standstill(now),
+            other: other?.id ?? "the other site", hasWitness: membership.members.contains { $0.role == .witness })
+    }
+
+    private func standstill(_ now: ContinuousClock.Instant) -> SiteProblem.Standstill? {
+        switch bridge.state {
+        case .sourcing(.running, _):
+            let isBehind = !capture.captured.covers(written)
+            let progress = isBehind ? "\(capture.captured) \(capture.bytes)" : nil
+            guard standstillClock.look(progress, now: now) >= Self.captureStillMax else { return nil }
+            return capture.isPaused ? .fullLog : .capture
+        case .following(.running):
+            let progress = applied < consensus.raft.committed ? "\(applied)" : nil
+            let still = standstillClock.look(progress, now: now)
+            if let channel, channel.io != .running, let failure = channel.ioFailure, still >= Self.captureStillMax {
+                return .fetching(reason: "error \(failure.errno): \(failure.message)")
+            }
+            return still >= Self.applierStillMax ? .applying : nil
+        case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged, .needsCopy, .stopped:
+            _ = standstillClock.look(nil, now: now)
+            return nil
+        }
+    }
+
+    /// The last transaction of this cluster that some node has in its binary log.
+    private var written: GTIDPosition {
+        let own = site.endpoints.filter(\.isReachable).compactMap { endpoint in
+            identity.flatMap { endpoint.observation?.binlogPosition[$0.domain] }
+        }
+        return GTIDPosition(own)
+    }
+
+    private func named(_ state: BridgeState) -> BridgeState {
+        switch state {
+        case .following(.searching(let reason)): .following(.searching(reason: named(reason)))
+        case .following(.faulted(let id, let reason)): .following(.faulted(id, reason: named(reason)))
+        case .sourcing(.searching(let reason), let term): .sourcing(.searching(reason: named(reason)), term: term)
+        case .fenced(let reason): .fenced(reason: named(reason))
+        case .diverged(let reason): .diverged(reason: named(reason))
+        case .needsCopy(let reason): .needsCopy(reason: named(reason))
+        case .waiting, .following, .promoting, .sourcing, .draining, .stopped: state
+        }
+    }
+}

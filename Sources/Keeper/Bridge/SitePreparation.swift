@@ -1,0 +1,211 @@
+import ClusterCore
+import Foundation
+import MariaDBClient
+import NodeRuntime
+import Probes
+
+/// Makes a running Galera cluster ready for a bridge, as far as that needs no restart. May be repeated.
+///
+/// The account is made on each node by itself and outside the binlogs, so that the other site never gets it.
+package struct SitePreparation {
+    package let configuration: Configuration
+    package let administrator: SQLLogin
+    /// A number of its own for each of the two clusters.
+    package let number: UInt32
+    package let say: (String) -> Void
+
+    package init(configuration: Configuration, administrator: SQLLogin, number: UInt32, say: @escaping (String) -> Void)
+    {
+        self.configuration = configuration
+        self.administrator = administrator
+        self.number = number
+        self.say = say
+    }
+
+    package struct Outcome {
+        /// For the option files of all nodes.
+        package var optionFile: String
+        /// Nodes that must be restarted with it.
+        package var restarts: [String]
+    }
+
+    private struct Node {
+        var name: String
+        var login: SQLConfiguration
+        var session: SQLSession
+        var settings: [String: String]
+    }
+
+    package func run() throws -> Outcome {
+        let agent = try BridgeAssembly.login(configuration)
+        guard let password = agent.password, !password.isEmpty else {
+            throw CommandFailure("database.password_file is not set; the agent's account needs a password")
+        }
+        let nodes = try connect()
+        defer { for node in nodes { node.session.close() } }
+        try checkCluster(nodes)
+        let domain = try domain(nodes)
+        let serverID = serverID(nodes, domain)
+        for (index, node) in nodes.enumerated() {
+            try makeAccount(agent.user, password, node)
+            try set(index, node, domain: domain, serverID: serverID)
+        }
+        // Only a session that writes counts; the agent closes the site that is fed.
+        if try nodes[0].session.query("SELECT @@read_only").scalar == "0" { try align(nodes[0], domain: domain) }
+        let restarts = nodes.filter { node in
+            GaleraSetting.lacking(node.settings).contains { !$0.isDynamic }
+        }.map(\.name)
+        return Outcome(optionFile: optionFile(nodes, domain: domain, serverID: serverID), restarts: restarts)
+    }
+
+    private static let names =
+        GaleraSetting.all.map(\.name) + [
+            "server_id", "gtid_domain_id", "wsrep_gtid_domain_id", "log_bin_basename", "datadir",
+        ]
+
+    private func connect() throws -> [Node] {
+        try configuration.galera.endpoints.map { endpoint in
+            let name = "\(endpoint.host):\(endpoint.port)"
+            let login = administrator.configuration(host: endpoint.host, port: endpoint.port, initStatements: [])
+            do throws(SQLError) {
+                let session = try SQLSession(login)
+                return Node(
+                    name: name, login: login, session: session,
+                    settings: try DatabaseProbe.variables(session, Self.names))
+            } catch {
+                throw CommandFailure(
+                    """
+                    cannot log in at \(name) as \(administrator.user): \(error.message)
+                    If administrators may log in only on the nodes themselves, run `sudo mariadb` on one of them, and there:
+                      CREATE USER wolfscale_setup@'%' IDENTIFIED BY 'a password';
+                      GRANT ALL PRIVILEGES ON *.* TO wolfscale_setup@'%' WITH GRANT OPTION;
+                    Then run this command with --admin wolfscale_setup, and drop that account afterwards
+                    """)
+            }
+        }
+    }
+
+    private func checkCluster(_ nodes: [Node]) throws {
+        var clusters: Set<String> = []
+        for node in nodes {
+            let status = try node.session.query("SHOW GLOBAL STATUS LIKE 'wsrep_cluster_%'").rows
+            func value(_ name: String) -> String { status.first { $0[0] == name }.flatMap { $0[1] } ?? "" }
+            guard value("wsrep_cluster_status") == "Primary" else {
+                throw CommandFailure("\(node.name) is not in a Galera cluster that works; start the cluster first")
+            }
+            clusters.insert(value("wsrep_cluster_state_uuid"))
+            guard value("wsrep_cluster_size") == "\(nodes.count)" else {
+                throw CommandFailure(
+                    "the cluster of \(node.name) has \(value("wsrep_cluster_size")) nodes, and \(configuration.file ?? "the configuration") "
+                        + "has \(nodes.count) [[galera.endpoint]]; list all of them")
+            }
+        }
+        guard clusters.count == 1 else {
+            throw CommandFailure("the nodes in [[galera.endpoint]] belong to \(clusters.count) different clusters")
+        }
+    }
+
+    /// One that a cluster has already stays: its binlogs are full of it.
+    private func domain(_ nodes: [Node]) throws(CommandFailure) -> UInt32 {
+        let present = Set(nodes.compactMap { $0.settings["wsrep_gtid_domain_id"].flatMap { UInt32($0) } })
+            .subtracting([0])
+        guard present.count <= 1 else {
+            throw CommandFailure(
+                "wsrep_gtid_domain_id differs between the nodes (\(present.sorted())); make it the same")
+        }
+        return present.first ?? number
+    }
+
+    // MARK: On each node
+
+    private func makeAccount(_ user: String, _ password: String, _ node: Node) throws(SQLError) {
+        var login = node.login
+        (login.user, login.password) = (user, password)
+        if let session = try? SQLSession(login) {
+            defer { session.close() }
+            if try GaleraChecks.mayDoEverything(session) { return }
+        }
+        let account = "\(SQLSession.quoted(user))@'%'"
+        let secret = try node.session.escape(password)
+        for statement in [
+            "SET SESSION wsrep_on = OFF, sql_log_bin = 0",
+            "CREATE USER IF NOT EXISTS \(account) IDENTIFIED BY '\(secret)'",
+            "ALTER USER \(account) IDENTIFIED BY '\(secret)'",
+            "GRANT ALL PRIVILEGES ON *.* TO \(account) WITH GRANT OPTION",
+            "SET SESSION wsrep_on = ON, sql_log_bin = 1",
+        ] { try node.session.query(statement) }
+        say("\(node.name): made the account \(user)")
+    }
+
+    private func set(_ index: Int, _ node: Node, domain: UInt32, serverID: String) throws(SQLError) {
+        var wanted = GaleraSetting.lacking(node.settings).filter { $0.isDynamic && $0.isNeeded }
+            .map { ($0.name, $0.value) }
+        func want(_ name: String, _ value: String) {
+            if node.settings[name] != value { wanted.insert((name, value), at: 0) }
+        }
+        want("gtid_domain_id", "\(GaleraSetting.localDomain(cluster: domain, node: index))")
+        want("server_id", serverID)
+        want("wsrep_gtid_domain_id", "\(domain)")
+        for (name, value) in wanted { try node.session.query("SET GLOBAL \(name) = \(value)") }
+        guard !wanted.isEmpty else { return }
+        say("\(node.name): set " + wanted.map { "\($0.0)=\($0.1)" }.joined(separator: ", "))
+    }
+
+    /// One that all nodes have stays. Number 1 is the default, which the other cluster may have as well.
+    private func serverID(_ nodes: [Node], _ domain: UInt32) -> String {
+        let present = Set(nodes.compactMap { $0.settings["server_id"] })
+        if present.count == 1, let common = present.first, common != "1" { return common }
+        return "\(domain &* 100 &+ 1)"
+    }
+
+    /// From here on, all nodes count transactions alike: a row takes its number along.
+    private func align(_ node: Node, domain: UInt32) throws(SQLError) {
+        let state = try node.session.query("SELECT @@gtid_binlog_state").scalar.flatMap { GTIDState($0) }
+        let last = state?.position[domain]?.sequence ?? 0
+        let marks = SiteMarks.table
+        try node.session.query(SiteMarks.definition)
+        try node.session.query("SET SESSION wsrep_gtid_seq_no = \(last + Self.room)")
+        try node.session.query("REPLACE INTO \(marks) VALUES (1, UUID())")
+    }
+
+    /// More than nodes that counted by themselves can be apart.
+    private static let room: UInt64 = 1_000_000
+
+    // MARK: The option file
+
+    /// Logs that there are go on under their name.
+    private func logName(_ nodes: [Node]) -> String {
+        let names = nodes.compactMap { node -> String? in
+            guard let name = node.settings["log_bin_basename"], !name.isEmpty else { return nil }
+            let folder = node.settings["datadir"] ?? ""
+            return name.hasPrefix(folder) ? String(name.dropFirst(folder.count)) : name
+        }
+        return names.first ?? "binlog"
+    }
+
+    private func optionFile(_ nodes: [Node], domain: UInt32, serverID: String) -> String {
+        """
+        # /etc/mysql/mariadb.conf.d/99-wolfscale.cnf, the same on all nodes of this site
+        [mariadb]
+        log_bin = \(logName(nodes))
+        log_slave_updates = ON
+        binlog_format = ROW
+        log_bin_trust_function_creators = ON
+        server_id = \(serverID)
+        wsrep_gtid_mode = ON
+        wsrep_gtid_domain_id = \(domain)
+        skip_slave_start = ON
+        expire_logs_days = 7
+        # Add this once the agent runs. A restarted node then takes no writes before the agent has looked at it.
+        # read_only = ON
+
+        """
+    }
+}
+
+/// Where an agent writes when it needs a transaction of its own.
+package enum SiteMarks {
+    package static let table = "mysql.wolfscale_marks"
+    package static let definition =
+        "CREATE TABLE IF NOT EXISTS \(table) (id TINYINT PRIMARY KEY, mark CHAR(36)) ENGINE=InnoDB"
+}

@@ -1,0 +1,156 @@
+import ClusterCore
+import Probes
+
+/// Why a site of a bridge does not do its part: applications can't write there, or what they write does not cross the bridge.
+package struct SiteProblem: Sendable, Equatable {
+    package var reason: String
+    /// What the agent does about it.
+    package var action: String?
+    /// What a person can do.
+    package var advice: String?
+
+    /// What is known of the site at one moment.
+    struct View: Sendable, Equatable {
+        var state: BridgeState
+        /// Whether it is the site that takes the writes.
+        var isSource: Bool
+        /// Why no Galera node can be used; nil when one can.
+        var noNode: String?
+        /// Nodes run, and none is in a primary component.
+        var hasNoComponent = false
+        /// Whether some node takes writes.
+        var isWritable = true
+        /// What stands still although there is something to do.
+        var standstill: Standstill?
+        /// The `node.id` of the other site's agent.
+        var other: String
+        /// With one, the writes move by themselves.
+        var hasWitness = false
+    }
+
+    enum Standstill: Sendable, Equatable {
+        /// Nothing arrives from the node's binary log.
+        case capture
+        /// The log is full, so the agent reads no more.
+        case fullLog
+        /// The node can't fetch the log from its agent.
+        case fetching(reason: String)
+        /// The channel runs and applies nothing.
+        case applying
+    }
+
+    /// - Returns: nil while the site does its part, or is just about to.
+    static func find(_ view: View) -> SiteProblem? {
+        let retry = "trying again"
+        if let noNode = view.noNode { return lostDatabases(noNode, view) }
+        switch view.state {
+        case .sourcing(.running, _):
+            if let standstill = view.standstill { return standsStill(standstill, view) }
+            return view.isWritable
+                ? nil : SiteProblem(reason: "all Galera nodes of this site are read-only", action: "opening them")
+        case .following(.running): return view.standstill.flatMap { standsStill($0, view) }
+        case .sourcing(.searching(let reason), _):
+            return SiteProblem(
+                reason: "what is written at this site does not reach \(view.other): \(reason)", action: retry)
+        case .following(.searching(let reason)):
+            return SiteProblem(reason: "nothing arrives at this site: \(reason)", action: retry)
+        case .following(.faulted(_, let reason)):
+            return SiteProblem(
+                reason: "replication stopped at \(reason)",
+                advice:
+                    "correct the row or the schema at this site, then run `wolfscale bridge retry` there; nothing is skipped"
+            )
+        case .fenced(let reason):
+            return SiteProblem(
+                reason: "this site takes no writes, because nobody is known to lead: \(reason)",
+                action: "waiting for a leader",
+                advice: "start the agent \(view.other); if its site is lost, run `wolfscale switchover --force` here")
+        case .diverged(let reason):
+            return SiteProblem(
+                reason: reason,
+                advice:
+                    "read what was exported and undo it at this site, then run `wolfscale bridge retry --accept-orphans` there"
+            )
+        case .needsCopy(let reason):
+            return SiteProblem(reason: reason, advice: "run `wolfscale bridge reload` there")
+        case .sourcing(.connecting, _):
+            return SiteProblem(
+                reason: "what is written at this site does not reach \(view.other) yet", action: "connecting")
+        case .waiting, .following, .promoting, .draining, .stopped:
+            return SiteProblem(reason: "this site is \(view.state.name)")
+        }
+    }
+
+    /// "a1 and a2 are unreachable; a3 is mismatched: …". Why a node is unreachable mostly says so once more.
+    static func list(_ nodes: [(name: String, assessment: EndpointAssessment)]) -> String {
+        let reasons = nodes.filter { $0.assessment.verdict != .unreachable }.map {
+            "\($0.name) is \($0.assessment.verdict.rawValue): \($0.assessment.reason)"
+        }
+        let silent = nodes.filter { $0.assessment.verdict == .unreachable }.map(\.name)
+        guard let last = silent.last else { return reasons.joined(separator: "; ") }
+        let names = silent.count == 1 ? "\(last) is" : silent.dropLast().joined(separator: ", ") + " and \(last) are"
+        return (["\(names) unreachable"] + reasons).joined(separator: "; ")
+    }
+
+    private static func lostDatabases(_ noNode: String, _ view: View) -> SiteProblem {
+        let repair =
+            view.hasNoComponent
+            ? "start the nodes that are missing. If they are lost, run `SET GLOBAL wsrep_provider_options = 'pc.bootstrap=YES'` on the "
+                + "node that has come furthest"
+            : "start MariaDB on the nodes. If all were down, begin with `galera_new_cluster` on the one that has come furthest"
+        guard view.isSource else {
+            return SiteProblem(
+                reason: "nothing arrives at this site, because no Galera node can be used: \(noNode)", advice: repair)
+        }
+        let reason = "applications cannot write, because no Galera node of the primary site can be used: \(noNode)"
+        if view.hasWitness {
+            return SiteProblem(reason: reason, action: "handing over to \(view.other)", advice: repair)
+        }
+        return SiteProblem(
+            reason: reason,
+            advice: repair
+                + ". To let the other site take the writes, run `wolfscale switchover --force` on \(view.other)")
+    }
+
+    private static func standsStill(_ standstill: Standstill, _ view: View) -> SiteProblem {
+        switch standstill {
+        case .capture:
+            SiteProblem(
+                reason:
+                    "what is written at this site does not reach \(view.other): nothing comes from the binary log of the node",
+                action: "reading it again soon")
+        case .fullLog:
+            SiteProblem(
+                reason: "the log is full, so what is written at this site waits in the binary logs of its nodes",
+                action: "waiting until \(view.other) has caught up",
+                advice:
+                    "restore the line to \(view.other), or start its agent; wal.max_size_mb says how much the log may hold"
+            )
+        case .fetching(let reason):
+            SiteProblem(
+                reason: "nothing arrives at this site, because its node cannot fetch the log from the agent: \(reason)",
+                action: "trying again", advice: "check `relay.advertise_address`, and that the nodes reach that port")
+        case .applying:
+            SiteProblem(
+                reason: "this site has applied nothing for over a minute, although the log has more",
+                action: "waiting for the transaction under way",
+                advice: "look for a lock or a long statement by SHOW PROCESSLIST on the node")
+        }
+    }
+}
+
+/// Tells standing still from being slow: something is to be done, and nothing moves.
+struct StandstillClock {
+    private var since: (progress: String, at: ContinuousClock.Instant)?
+
+    /// - Parameter progress: Any text that changes when something moves; nil when nothing is to be done.
+    /// - Returns: for how long nothing has moved.
+    mutating func look(_ progress: String?, now: ContinuousClock.Instant) -> Duration {
+        guard let progress else {
+            since = nil
+            return .zero
+        }
+        if since?.progress != progress { since = (progress, now) }
+        return since.map { now - $0.at } ?? .zero
+    }
+}

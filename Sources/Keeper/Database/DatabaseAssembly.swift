@@ -1,0 +1,76 @@
+import ClusterCore
+import Foundation
+import Logging
+import MariaDBClient
+import MariaDBWire
+import NIOPosix
+import NodeRuntime
+import ReplicatedLog
+
+/// Makes the part of a node that keeps its database in its role.
+package struct DatabaseAssembly {
+    package let configuration: Configuration
+    package let threads: NIOThreadPool
+    package let logger: Logger
+
+    package init(configuration: Configuration, threads: NIOThreadPool, logger: Logger) {
+        self.configuration = configuration
+        self.threads = threads
+        self.logger = logger
+    }
+
+    @NodeLoop
+    package func makeDriver(
+        _ context: NodeContext, capture: Capture, relayServer: BinlogServer
+    ) throws -> DatabaseDriver {
+        let server = try makeServer(number: context.identity.number)
+        let login = server.administration
+        let settings = DatabaseDriver.Settings(
+            number: context.identity.number, relayPort: relayServer.localPort,
+            relayCredentials: relayServer.credentials,
+            captureAddress: configuration.socketPath.map { .unix(path: $0) }
+                ?? .tcp(host: configuration.database.host, port: configuration.database.port),
+            captureCredentials: Credentials(user: login.user, password: login.password ?? ""),
+            fragmentBytesMax: configuration.wal.maxFragmentKB << 10,
+            orphanDirectory: configuration.node.dataDirectory + "/orphans",
+            unresponsiveAfter: .milliseconds(configuration.cluster.electionTimeoutMaxMs * 2))
+        return DatabaseDriver(
+            server: server, consensus: context.consensus, capture: capture, threads: threads, settings: settings,
+            records: DatabaseRecords(context.store, context.history, logger: logger),
+            logger: logger)
+    }
+
+    private func makeServer(number: NodeNumber) throws -> any DatabaseServer {
+        let database = configuration.database
+        guard !database.managed else {
+            let paths = ServerPaths(dataDirectory: configuration.node.dataDirectory)
+            return ManagedServer(
+                options: ServerOptions(
+                    paths: paths, number: number,
+                    host: database.host,
+                    port: database.port, extra: database.serverOptions, user: geteuid() == 0 ? "root" : nil,
+                    takesProxyHeaders: configuration.proxy.enabled),
+                account: try AgentAccount.load(paths), application: database.user, logger: logger, threads: threads)
+        }
+        guard let server = try attachedServer(number: number) else {
+            throw AgentError("this node has no database of its own to run: see database.managed and replication.mode")
+        }
+        return server
+    }
+
+    /// Nil where the agent runs the server itself, or there is none, or it is a Galera node.
+    package func attachedServer(number: NodeNumber) throws -> AttachedServer? {
+        let database = configuration.database
+        guard !database.managed, configuration.replication.mode == .quorum, configuration.node.role.hasDatabase else {
+            return nil
+        }
+        guard let start = database.startCommand, let fence = database.fenceCommand else {
+            throw AgentError(
+                "with database.managed = false, set database.start_command and database.fence_command, for example to "
+                    + "\"systemctl start mariadb\" and \"systemctl kill -s KILL mariadb\"")
+        }
+        return AttachedServer(
+            administration: try configuration.attachedAdministration(), number: number, startCommand: start,
+            fenceCommand: fence, logger: logger, threads: threads)
+    }
+}

@@ -1,0 +1,229 @@
+import ClusterCore
+import Foundation
+import Logging
+import MariaDBWire
+import NIOPosix
+import NodeRuntime
+import Probes
+import ReplicatedLog
+
+/// Compares what the database holds with the log, before it may follow.
+extension DatabaseDriver {
+    func inspect() async throws -> HistoryComparison {
+        // Asked before: what comes behind it may be missing in the comparison.
+        let end = await server.binlogEnd()
+        let found = try await compareWithLog()
+        if case .orphans(let gtids) = found, try await forgetMaintenance(gtids) { return try await inspect() }
+        guard case .contained = found else { return found }
+        if let skipped = try await skippedTransaction() {
+            return .purged(reason: "somebody made its replica channel skip transactions, \(skipped) first")
+        }
+        if let reason = try await recoverLostChanges() {
+            guard delegate?.isOnlyDatabase == true else { return .purged(reason: reason) }
+            logger.critical(
+                "this database counts as complete, because there is no other one to copy. Compare it with a backup: \(reason)"
+            )
+            mayLackChanges = false
+        }
+        comparedThrough = end
+        return found
+    }
+
+    /// The server has logged ANALYZE TABLE or the like, which changes no rows. Without it, its history is that of the log again.
+    private func forgetMaintenance(_ orphans: [GTID]) async throws -> Bool {
+        let id = UInt32(settings.number.rawValue)
+        guard let place = comparedThrough, orphans.allSatisfy({ $0.server == id }) else { return false }
+        let control = try requireControl()
+        let held = try await control.stopApplying()
+        guard let found = await server.ownTransactions(of: id, since: place), found.maintenance.isSuperset(of: orphans)
+        else { return false }
+        let log = consensus.log
+        guard try await threads.runIfActive({ try found.others.allSatisfy { try log.contains($0) } }) else {
+            return false
+        }
+        // If more has come in the meantime, all of it is looked at again.
+        guard try await control.forgetOwnTransactions(found.maintenance, ifStill: held) else { return true }
+        // The binary log begins anew.
+        channelMark = nil
+        logger.notice(
+            "this follower has logged maintenance such as ANALYZE TABLE or FLUSH; no row has changed, and replication continues",
+            metadata: ["transactions": "\(found.maintenance.count)"])
+        return true
+    }
+
+    func compareWithLog() async throws -> HistoryComparison {
+        let seen = try await requireControl().observe()
+        comparedState = GTIDState(seen.binlogState.gtids + seen.slavePosition.gtids)
+        let log = consensus.log
+        let committed = consensus.raft.committed
+        let proven = records.proven
+        if !seen.position.covers(proven) {
+            return try await historyLost(seen.position, proven)
+        }
+        return try await threads.runIfActive {
+            var orphans: [GTID] = []
+            for gtid in seen.binlogState.gtids + seen.slavePosition.gtids where try !log.contains(gtid) {
+                orphans.append(gtid)
+            }
+            for gtid in seen.binlogState.gtids {
+                // In the log, and not known here to be committed: that will be decided in a moment.
+                if let lsn = try log.locate(gtid), lsn > committed {
+                    throw KeeperError.wrongState("\(gtid) is in the log, and not known to be committed yet")
+                }
+            }
+            if !orphans.isEmpty { return .orphans(Array(Set(orphans)).sorted { $0.sequence < $1.sequence }) }
+            do {
+                _ = try log.start(for: seen.position)
+            } catch let error as WALError {
+                guard case .positionPurged = error else { throw error }
+                return .purged(reason: "\(error)")
+            }
+            return .contained
+        }
+    }
+
+    /// Nobody knows what is in the database: its binary log began anew, or somebody replaced its files.
+    private func historyLost(_ position: GTIDPosition, _ proven: GTIDPosition) async throws -> HistoryComparison {
+        let reason =
+            "its binary log was reset or replaced: it held \(proven) and now ends at '\(position)'. The agent cannot know which "
+            + "transactions the database has"
+        guard delegate?.isOnlyDatabase == true else { return .purged(reason: reason) }
+        let end = try await self.position(through: consensus.raft.committed)
+        logger.critical(
+            "this database counts as complete, because there is no other one to copy. Compare it with a backup: \(reason)"
+        )
+        try await requireControl().setPosition(end)
+        return .contained
+    }
+
+    /// An export that has failed rarely works a second later. The status says why, and what a person can do meanwhile.
+    func exportOrphansPatiently() async throws {
+        let failures = exportFailures?.count ?? 0
+        try await Task.sleep(for: .seconds((1 << min(failures, 8)) - 1))
+        do {
+            try await exportOrphans()
+            exportFailures = nil
+        } catch {
+            if !Task.isCancelled { exportFailures = (failures + 1, Self.text(of: error)) }
+            throw error
+        }
+    }
+
+    func exportOrphans() async throws {
+        let stamp = ISO8601DateFormatter().string(from: Date()).replacingOccurrences(of: ":", with: "")
+        let directory = settings.orphanDirectory + "/" + stamp
+        do { try await exportOrphans(to: directory) } catch {
+            // Only if it is empty.
+            rmdir(directory)
+            throw error
+        }
+    }
+
+    private func exportOrphans(to directory: String) async throws {
+        let log = consensus.log
+        var known = foundOrphans
+        if let found = consensus.raft.divergedAt {
+            // The cluster went on without this node: everything in its log from there on is its own. The leader says where that was; the
+            // contradiction may have been found later in the log.
+            let diverged = min(found, delegate?.clusterEraStart ?? found)
+            orphans = try await threads.runIfActive { try OrphanExport.write(log, from: diverged, to: directory) }
+            return exported(to: directory)
+        }
+        let common =
+            known.isEmpty
+            ? try await lastSurelyCommon()
+            : try await threads.runIfActive { [known, held = comparedState] in
+                try Self.lastCommon(before: known, held: held) { try log.locate($0) != nil }
+            }
+        if control == nil {
+            try await server.exportOrphans(after: common.description, to: directory)
+        } else {
+            try await readOrphans(after: common, to: directory)
+        }
+        if known.isEmpty { known = try await threads.runIfActive { OrphanExport.lastGTIDs(in: directory) } }
+        let count = Self.count(known, after: common)
+        orphans = OrphanExport(
+            directory: directory, gtids: known.map(\.description).joined(separator: ","), count: count,
+            exportedAt: Date().formatted(.iso8601))
+        exported(to: directory)
+    }
+
+    /// A server that refuses to start cannot say what it holds. But it has what it wrote itself, and what it was seen to have.
+    private func lastSurelyCommon() async throws -> GTIDPosition {
+        // The next leader may still commit some of it.
+        let deadline = ContinuousClock.now + .seconds(10)
+        while !consensus.raft.isSettled, .now < deadline { try await Task.sleep(for: .milliseconds(50)) }
+        let (log, committed) = (consensus.log, consensus.raft.committed)
+        let logged = try await threads.runIfActive { try log.state(through: committed) }
+        return GTIDPosition(records.proven.gtids + logged.gtids.filter { $0.server == settings.number.rawValue })
+    }
+
+    private func readOrphans(after common: GTIDPosition, to directory: String) async throws {
+        try await threads.runIfActive {
+            try FileManager.default.createDirectory(
+                atPath: directory, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
+        }
+        var configuration = BinlogSource.Configuration(
+            address: settings.captureAddress, credentials: settings.captureCredentials,
+            serverID: settings.replicaServerID, start: common, semiSync: false, gtidStrictMode: false,
+            connectTimeout: Self.searchMax, logger: logger)
+        var files: [String]
+        do { files = try await OrphanReader.read(configuration, to: directory) } catch let error as BinlogSourceError {
+            // It may never have had that transaction: its own came in the place of it.
+            guard [.positionPurged, .positionUnknown, .positionDiverged].contains(error.code) else { throw error }
+            configuration.start = GTIDPosition()
+            files = try await OrphanReader.read(configuration, to: directory)
+            logger.error(
+                "the export of unconfirmed writes in \(directory) may be incomplete if older binary logs were deleted. It may also hold writes that the cluster has: compare before you replay any",
+                metadata: ["error": "\(error)"])
+        }
+        let written = files
+        try await threads.runIfActive { if !written.isEmpty { try ManagedServer.describe(written, in: directory) } }
+    }
+
+    /// About how many transactions are exported: of each domain those behind the common one.
+    nonisolated static func count(_ orphans: [GTID], after common: GTIDPosition) -> Int {
+        var count = 0
+        for last in GTIDPosition(orphans).gtids {
+            let start = common[last.domain]?.sequence ?? 0
+            count += last.sequence > start ? Int(clamping: last.sequence - start) : 1
+        }
+        return count
+    }
+
+    private func exported(to directory: String) {
+        hasExported = true
+        logger.critical(
+            "this node holds transactions that the cluster has not; they are exported, and the node needs a fresh copy",
+            metadata: ["path": "\(directory)"])
+    }
+
+    /// Where the database's history and the log part, for each domain of the orphans: the last transaction before all of them that
+    /// both have. Empty when none is found near them: then the whole binlog is exported.
+    nonisolated static func lastCommon(before orphans: [GTID], held: GTIDState, isLogged: (GTID) throws -> Bool)
+        rethrows -> GTIDPosition
+    {
+        var common = GTIDPosition()
+        let writers = held.gtids
+        for orphan in orphans
+        where !orphans.contains(where: { $0.domain == orphan.domain && $0.sequence < orphan.sequence }) {
+            let lowest = orphan.sequence > 10_000 ? orphan.sequence - 10_000 : 1
+            search: for sequence in stride(from: orphan.sequence - 1, through: lowest, by: -1) {
+                // The next leader has given the numbers of the orphans to transactions of its own.
+                for last in writers where last.domain == orphan.domain && last.sequence >= sequence {
+                    let candidate = GTID(domain: orphan.domain, server: last.server, sequence: sequence)
+                    if try isLogged(candidate) {
+                        common.advance(to: candidate)
+                        break search
+                    }
+                }
+            }
+        }
+        return common
+    }
+
+    func position(through lsn: LSN) async throws -> GTIDPosition {
+        let log = consensus.log
+        return try await threads.runIfActive { try log.state(through: lsn).position }
+    }
+}

@@ -1,0 +1,57 @@
+import ClusterCore
+import Foundation
+import MariaDBWire
+import NIOCore
+import ReplicatedLog
+
+/// Where transactions were put that one node had and the cluster has not.
+package struct OrphanExport: Sendable, Codable {
+    package var directory: String
+    /// The transactions that were found, as far as they are known by name.
+    package var gtids: String
+    package var count: Int
+    /// RFC 3339, UTC.
+    package var exportedAt: String
+}
+
+extension OrphanExport {
+    /// The last transaction of an export, as `mariadb-binlog` has named it; empty if there is no text.
+    static func lastGTIDs(in directory: String) -> [GTID] {
+        guard
+            let text = try? Data(contentsOf: URL(fileURLWithPath: directory + "/orphans.sql"), options: .alwaysMapped),
+            let mark = text.range(of: Data("\tGTID ".utf8), options: .backwards)
+        else { return [] }
+        let name = text[mark.upperBound...].prefix { $0 > UInt8(ascii: " ") }
+        return GTID(String(decoding: name, as: UTF8.self)).map { [$0] } ?? []
+    }
+
+    private static let fileBytesMax = 16 << 20
+
+    /// Writes what this node's log holds from `first` on, as binary log files and as text.
+    package static func write(_ log: Log, from first: LSN, to directory: String) throws -> OrphanExport {
+        try FileManager.default.createDirectory(
+            atPath: directory, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
+        var files: [String] = []
+        var gtids: [GTID] = []
+        var next = first
+        while next <= log.last {
+            let batches = try log.read(from: next, bytesMax: fileBytesMax)
+            guard let last = batches.last?.last else { break }
+            next = last.next
+            let entries = try batches.filter { $0.kind != .noOp && $0.kind != .membership }.flatMap { try $0.entries() }
+            if entries.isEmpty { continue }
+            // Those of a large transaction have the same GTID.
+            for gtid in entries.compactMap(\.gtid) where gtids.last != gtid { gtids.append(gtid) }
+            let number = "\(files.count + 1)"
+            let file = "\(directory)/binlog." + String(repeating: "0", count: max(0, 6 - number.count)) + number
+            let bytes = BinlogFile.bytes(of: entries.map(\.body))
+            try Data(bytes.readableBytesView).write(to: URL(fileURLWithPath: file))
+            files.append(file)
+        }
+        // A witness has no program that could write them as text.
+        if !files.isEmpty { try? ManagedServer.describe(files, in: directory) }
+        let listed = gtids.prefix(100).map(\.description).joined(separator: ",") + (gtids.count > 100 ? ",…" : "")
+        return OrphanExport(
+            directory: directory, gtids: listed, count: gtids.count, exportedAt: Date().formatted(.iso8601))
+    }
+}

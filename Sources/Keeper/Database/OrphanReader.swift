@@ -1,0 +1,77 @@
+import ClusterCore
+import Foundation
+import MariaDBWire
+import NIOCore
+import NIOPosix
+import NodeRuntime
+
+/// Reads the end of a server's binary log over a connection, as a replica does, and writes it to files. So it does not matter whether the server
+/// encrypts its own files, where they are, and which release it is.
+final class OrphanReader: @unchecked Sendable {  // all state is confined to the event loop of its source
+    private static let fileBytesMax = 16 << 20
+
+    private let directory: String
+    private let ended: EventLoopPromise<Void>
+    private var transactions: [ByteBuffer] = []
+    private var size = 0
+    private var files: [String] = []
+
+    private init(directory: String, ended: EventLoopPromise<Void>) {
+        self.directory = directory
+        self.ended = ended
+    }
+
+    /// - Parameter configuration: begins behind the last transaction that is not wanted.
+    /// - Returns: the paths of the files.
+    static func read(_ configuration: BinlogSource.Configuration, to directory: String) async throws -> [String] {
+        // A thread of its own, since it writes to the disk.
+        let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
+        let loop = group.next()
+        let reader = OrphanReader(directory: directory, ended: loop.makePromise())
+        do {
+            let source = try await BinlogSource.connect(configuration, on: loop, delegate: reader).get()
+            try await reader.ended.futureResult.get()
+            let files = try await loop.submit {
+                source.close()
+                try reader.write()
+                return reader.files
+            }.get()
+            try await group.shutdownGracefully()
+            return files
+        } catch {
+            reader.ended.fail(error)
+            try await group.shutdownGracefully()
+            throw error
+        }
+    }
+
+    private func write() throws {
+        if transactions.isEmpty { return }
+        let number = "\(files.count + 1)"
+        let file = "\(directory)/binlog." + String(repeating: "0", count: max(0, 6 - number.count)) + number
+        try Data(BinlogFile.bytes(of: transactions).readableBytesView).write(to: URL(fileURLWithPath: file))
+        files.append(file)
+        (transactions, size) = ([], 0)
+    }
+}
+
+extension OrphanReader: BinlogSourceDelegate {
+    func binlogSource(_ source: BinlogSource, captured transactions: [CapturedTransaction]) {
+        for transaction in transactions where transaction.events.readableBytes > 0 {
+            self.transactions.append(transaction.events)
+            size += transaction.events.readableBytes
+            let isComplete = transaction.part == .whole || transaction.part == .last
+            guard isComplete, size >= Self.fileBytesMax else { continue }
+            do { try write() } catch { ended.fail(error) }
+        }
+    }
+
+    func binlogSourceAlive(_ source: BinlogSource) {
+        // It has nothing more to send.
+        if source.heartbeats > 0 { ended.succeed() }
+    }
+
+    func binlogSourceClosed(_ source: BinlogSource, error: BinlogSourceError?) {
+        ended.fail(error ?? KeeperError.wrongState("the connection for the export was closed"))
+    }
+}

@@ -1,0 +1,92 @@
+import API
+import ClusterCore
+import Logging
+import NIOCore
+import NodeRuntime
+import Probes
+import ReplicatedLog
+import WANLink
+
+/// The leader's part in copies: who needs one, and who may begin.
+@NodeLoop
+package final class RebuildPermits: NodePart {
+    package let context: NodeContext
+    /// Whom this node, as the leader, lets rebuild its database, until that member's reports say that it does.
+    private var grants: [NodeNumber: ContinuousClock.Instant] = [:]
+
+    package init(_ context: NodeContext) { self.context = context }
+
+    /// What a new member should begin with. The log has what the data went through, which may be many times as much.
+    package func isCopyQuicker() async -> Bool {
+        let logBytes = consensus.log.bytes(after: .zero)
+        guard configuration.database.managed, CopyOrLog.isCopyQuicker(logBytes: logBytes, dataBytes: 0) else {
+            return false
+        }
+        let directory = ServerPaths(dataDirectory: configuration.node.dataDirectory).data
+        do {
+            let dataBytes = try await BlockingThread.run("size") { DirectorySize.bytes(of: directory) }
+            return CopyOrLog.isCopyQuicker(logBytes: logBytes, dataBytes: dataBytes)
+        } catch {
+            logger.debug(
+                "the data could not be measured, so a new member gets the log", metadata: ["error": "\(error)"])
+            return false
+        }
+    }
+
+    /// As the leader: tells the member, which then asks when it may begin.
+    package func askForRebuild(
+        id: String, _ request: RebuildRequest, because reason: String? = nil
+    ) throws(AdministrationError) -> Member {
+        let membership = consensus.raft.membership
+        guard let member = membership[id: id] else { throw .notFound(reason: "there is no member \(id)") }
+        guard !context.isInBridge else { throw .refused(reason: "a Galera cluster copies its nodes itself") }
+        guard member.role.hasDatabase else { throw .refused(reason: "\(id) is a witness and has no database") }
+        guard member.number != identity.number else {
+            throw .refused(reason: "\(id) leads; hand leadership over first: wolfscale switchover")
+        }
+        if let from = request.from {
+            guard let donor = membership[id: from], donor.role.hasDatabase, from != id else {
+                throw .refused(reason: "\(from) is not another member with a database")
+            }
+        }
+        guard context.recentReport(of: member.number) != nil else {
+            throw .unavailable(reason: "\(id) does not answer; start its agent first", retryAfterSeconds: 5)
+        }
+        let options = RebuildOptions(
+            from: request.from, bytesPerSecondMax: request.rateMB.map { Int($0 * 1_000_000) }, reason: reason)
+        do {
+            context.network.sendControl(PeerMessage.encode(rebuild: try ByteBuffer(json: options)), to: member.number)
+        } catch { throw .invalid(reason: "\(error)") }
+        return member
+    }
+
+    package func answer(toRebuild id: String, isWanted: Bool) -> PeerAnswer {
+        guard consensus.raft.role == .leader, let asking = consensus.raft.membership[id: id] else {
+            return .tryLater(reason: "the leader has changed")
+        }
+        let now = ContinuousClock.now
+        grants = grants.filter { now - $0.value < .seconds(5) }
+        switch RebuildPolicy.decide(asking.number, isWanted: isWanted, databases) {
+        case .yes:
+            grants[asking.number] = now
+            return .done
+        case .later(let reason): return .tryLater(reason: reason)
+        case .ask(let reason): return .refused(reason: reason)
+        }
+    }
+
+    /// Of all members, as this one knows them.
+    package var databases: [RebuildPolicy.Database] {
+        consensus.raft.membership.members.filter(\.role.hasDatabase).map { member in
+            let isOwn = member.number == identity.number
+            let report = context.report(of: member.number)
+            var database = RebuildPolicy.Database(
+                id: member.id, number: member.number, isGood: report?.database == (isOwn ? .primary : .replica),
+                isRebuilding: !isOwn && (report?.database == .rebuilding || grants[member.number] != nil),
+                stoppedAt: isOwn ? nil : report?.stoppedAt)
+            database.running = report?.software?.mariadb.flatMap { ServerVersion($0)?.series }
+            database.installed = report?.software?.installed.flatMap { ServerVersion($0)?.series }
+            return database
+        }
+    }
+}

@@ -1,0 +1,193 @@
+import ClusterCore
+import Statements
+import WANLink
+
+/// The agent's configuration, with the defaults of all keys. Names, docs and ranges are in ``Setting/all``; how it is
+/// read from a file and the environment in ``ConfigurationReader``.
+package struct Configuration: Sendable, Equatable {
+    package var node = Node()
+    package var database = Database()
+    package var wal = WAL()
+    package var cluster = Cluster()
+    package var replication = Replication()
+    var tls = TLS()
+    package var link = Link()
+    package var relay = Relay()
+    package var galera = Galera()
+    package var api = API()
+    package var proxy = Proxy()
+    package var backup = Backup()
+    package var log = LogOutput()
+
+    /// The file it was read from; nil for none.
+    package var file: String?
+    /// The keys that the file or the environment gave, as `node.id`.
+    package var given: Set<String> = []
+    /// What to tell the reader although the file is correct: keys that have no effect any more.
+    package var notices: [String] = []
+
+    package init() {}
+
+    /// Whose file it is.
+    package enum Use: Sendable { case node, proxy }
+
+    package struct Node: Sendable, Equatable {
+        package var id = ""
+        package var bindAddress = "0.0.0.0:7654"
+        /// Absolute once read; `/var/lib/wolfscale/<node.id>` when not given.
+        package var dataDirectory = ""
+        package var encryptionKeyFile: String?
+        package var role = Role.voter
+        package var site = ""
+        package var advertiseAddress: String?
+    }
+
+    package struct Database: Sendable, Equatable {
+        package var host = "localhost"
+        package var port = 3306
+        package var user = "wolfscale"
+        var password: String?
+        package var passwordFile: String?
+        package var database: String?
+        package var poolSize = 10
+        /// When not given: true for quorum mode, false for asynchronous capture.
+        package var managed = true
+        var socket: String?
+        package var fenceCommand: String?
+        package var startCommand: String?
+        package var serverOptions: [String] = []
+        package var rebuild = Rebuild.automatic
+        package var verifyHours = 24
+
+        package enum Rebuild: String, Sendable, CaseIterable { case automatic, ask }
+    }
+
+    package struct WAL: Sendable, Equatable {
+        package var batchSize = 1_000
+        package var flushIntervalMs = 100
+        var compression = true
+        package var segmentSizeMB = 64
+        package var retentionHours = 168
+        var fsync = true
+        package var maxSizeMB = 20_480
+        package var maxFragmentKB = 1_024
+    }
+
+    package struct Cluster: Sendable, Equatable {
+        package var name: String?
+        package var peers: [String] = []
+        var heartbeatIntervalMs = 500
+        /// The seed's single timeout: the shortest, and half of the longest. nil when not given.
+        var electionTimeoutMs: Int?
+        var electionTimeoutMinMs = 1_500
+        package var electionTimeoutMaxMs = 3_000
+        var disableAutoElection = false
+        package var siteTakeover = false
+    }
+
+    package enum ReplicationMode: String, Sendable, CaseIterable { case quorum, async }
+    package struct Replication: Sendable, Equatable {
+        package var mode = ReplicationMode.quorum
+        /// 0: no bound.
+        package var maxApplyLagMB = 0
+        package var maxApplyLagSeconds = 0
+    }
+
+    struct TLS: Sendable, Equatable {
+        var ca: String?
+        var certificate: String?
+        var privateKey: String?
+        var required = true
+    }
+
+    package enum Compression: String, Sendable, CaseIterable { case zstd, lz4, none }
+    enum Congestion: String, Sendable, CaseIterable { case system, bbr, cubic }
+    package struct Link: Sendable, Equatable {
+        package var compression = Compression.zstd
+        var congestion = Congestion.bbr
+        var streams = 1
+        package var windowMB = 16
+        var timeoutMs = 5_000
+    }
+
+    package struct Relay: Sendable, Equatable {
+        package var bindAddress = "127.0.0.1:0"
+        package var advertiseAddress: String?
+    }
+
+    package struct Galera: Sendable, Equatable {
+        package var probeIntervalMs = 500
+        package var endpoints: [GaleraEndpoint] = []
+    }
+
+    package struct GaleraEndpoint: Sendable, Equatable {
+        package var host: String
+        package var port = 3306
+        /// The healthy endpoint with the highest weight is used.
+        package var weight = 100
+    }
+
+    package struct API: Sendable, Equatable {
+        package var enabled = true
+        package var bindAddress = "0.0.0.0:8080"
+        package var tokenFile: String?
+        package var tls = false
+        package var tlsCertificate: String?
+        package var tlsPrivateKey: String?
+        package var tlsCA: String?
+        var loopbackExempt = true
+        var loopbackRole = LoopbackRole.admin
+        package var rateLimitPerSecond = 0
+        package var writeTimeoutMs = 10_000
+        package var queryTimeoutMs = 30_000
+        var idempotencyHours = 24
+    }
+
+    /// Those of ``APIRole``, and none.
+    enum LoopbackRole: String, Sendable, CaseIterable { case admin, write, read, monitor, none }
+    package enum StaleReads: String, Sendable, CaseIterable { case allow, refuse }
+    package enum DatabaseTLS: String, Sendable, CaseIterable { case off, required, verify }
+    package struct Proxy: Sendable, Equatable {
+        package var enabled = true
+        package var bindAddress = "0.0.0.0:8007"
+        package var readConsistency = ReadConsistency.causal
+        package var maxConnections = 2_000
+        package var failoverWaitMs = 10_000
+        package var causalTimeoutMs = 500
+        package var staleReads = StaleReads.allow
+        /// 0 for no bound.
+        package var maxStalenessSeconds = 0
+        package var tlsCertificate: String?
+        package var tlsPrivateKey: String?
+        package var tlsRequired = false
+        package var databaseTLS = DatabaseTLS.off
+        package var databaseTLSCA: String?
+        package var proxyProtocolNetworks: [String] = []
+        package var proxyProtocolToServer = false
+        package var tunnel = false
+        package var pool = 0
+        /// Of a standalone proxy, as the next two.
+        package var members: [String] = []
+        package var nearestWindowMs = 15
+        /// `NODE=WEIGHT` each.
+        package var readWeights: [String] = []
+    }
+
+    package struct Backup: Sendable, Equatable {
+        /// A folder, or `s3://BUCKET/PREFIX`; nil: no backups.
+        package var destination: String?
+        package var schedule = "24h"
+        package var keep = 7
+        package var encryptionKeyFile: String?
+        package var logIntervalSeconds = 30
+        /// 0: never.
+        package var checkDays = 7
+    }
+
+    package enum LogLevel: String, Sendable, CaseIterable { case trace, debug, info, notice, warning, error, critical }
+    package enum LogFormat: String, Sendable, CaseIterable { case text, json }
+    package struct LogOutput: Sendable, Equatable {
+        package var level = LogLevel.info
+        package var format = LogFormat.text
+    }
+}

@@ -1,0 +1,319 @@
+/// Every key there is but those of `[[galera.endpoint]]`, in the order in which files show them.
+extension Setting {
+    package static let all: [Setting] =
+        node + database + replication + wal + cluster + tls + link + relay + galera + api + proxy + backup + log
+
+    /// Keys of earlier releases that have no effect any more, and why. Files that have them stay correct.
+    static let retired = [
+        "proxy.busy_poll_us": "the proxy no longer polls for a single client's next packet"
+    ]
+
+    package static let sections: [String] = all.map(\.section).reduce(into: []) { if $0.last != $1 { $0.append($1) } }
+    static let byKey = Dictionary(uniqueKeysWithValues: all.map { ($0.key, $0) })
+    /// What an entry of `[[galera.endpoint]]` may hold.
+    static let endpointKeys = ["host", "port", "weight"]
+
+    private static let node: [Setting] = [
+        .text("node", "id", \.node.id, "This host's name in the cluster. Every member needs another one. Required."),
+        .text(
+            "node", "bind_address", \.node.bindAddress, kind: .address(anyPort: true),
+            "The address at which this node listens for other members. Without certificates, it must be on loopback, or tls.required false."
+        ),
+        .text(
+            "node", "data_dir", \.node.dataDirectory, kind: .path, example: "\"/var/lib/wolfscale/NODE\"",
+            "The folder for the log and for the data of a managed server. If not given: /var/lib/wolfscale/<node.id>."),
+        .text(
+            "node", "encryption_key_file", \.node.encryptionKeyFile, kind: .path,
+            example: "\"/etc/wolfscale/data.key\"",
+            "A file with the key that encrypts the log on this host, and the backups. It must be the same on all hosts."
+        ),
+        .choice(
+            "node", "role", \.node.role,
+            "voter: has a vote and a database; witness: a vote, but no database; learner: a database, but no vote."),
+        .text(
+            "node", "site", \.node.site,
+            "The datacenter or zone. A host that needs a copy of a database prefers one from its own site."),
+        .text(
+            "node", "advertise_address", \.node.advertiseAddress, kind: .address(anyPort: false),
+            example: "\"db1.example.com:7654\"",
+            "How other members reach this node. If not given: node.bind_address, or this host's name if that is 0.0.0.0."
+        ),
+    ]
+
+    private static let database: [Setting] = [
+        .text("database", "host", \.database.host, "The address of the server. A managed server listens there."),
+        .integer("database", "port", \.database.port, 1...65_535, "The TCP port of the server."),
+        .text(
+            "database", "user", \.database.user,
+            "The application's account. The HTTP API uses it, and so does the agent in a server that you run yourself."),
+        .text(
+            "database", "password", \.database.password, kind: .secret, example: "\"your-password\"",
+            "The password of this account. It must be the same on all members."),
+        .text(
+            "database", "password_file", \.database.passwordFile, kind: .path, example: "\"/etc/wolfscale/password\"",
+            "A file with the password, instead of database.password. Only the agent's user should be able to read it."),
+        .text(
+            "database", "database", \.database.database, example: "\"myapp\"",
+            "The application's database. A managed server gets it, and database.user, if they are missing."),
+        .integer(
+            "database", "pool_size", \.database.poolSize, 1...1_000,
+            "How many connections the HTTP API uses for writes, and as many for queries."),
+        .boolean(
+            "database", "managed", \.database.managed,
+            "true: the agent installs and runs mariadbd (a managed server). If not given: true in quorum mode, false in async mode."
+        ),
+        .text(
+            "database", "socket", \.database.socket, kind: .path, example: "\"/run/mysqld/mysqld.sock\"",
+            "The server's socket. If not given: <data_dir>/run/mariadbd.sock for a managed server, TCP for others."),
+        .text(
+            "database", "fence_command", \.database.fenceCommand, example: "\"systemctl kill -s KILL mariadb\"",
+            "The command that kills a server that you run yourself. Required in quorum mode."),
+        .text(
+            "database", "start_command", \.database.startCommand, example: "\"systemctl start mariadb\"",
+            "The command that starts a server that you run yourself. Required in quorum mode."),
+        .choice(
+            "database", "rebuild", \.database.rebuild,
+            "automatic: a database that is lost or has diverged is replaced by a copy; ask: only `wolfscale rebuild` does that."
+        ),
+        .list(
+            "database", "server_options", \.database.serverOptions,
+            "More options for a managed server, such as [\"innodb_buffer_pool_size=4G\"]. Those of the guarantees stay."
+        ),
+        .integer(
+            "database", "verify_hours", \.database.verifyHours, 0...8_760,
+            "How often the agents compare the rows of all members, in hours. 0: never."),
+    ]
+
+    private static let replication: [Setting] = [
+        .choice(
+            "replication", "mode", \.replication.mode,
+            "quorum: a commit waits for a majority; async: changes are sent after the commit, for Galera bridges."),
+        .integer(
+            "replication", "max_apply_lag_mb", \.replication.maxApplyLagMB, 0...1_000_000,
+            "Commits wait while a voter's database is further behind than this, in MB of the log. 0: they never wait."),
+        .integer(
+            "replication", "max_apply_lag_seconds", \.replication.maxApplyLagSeconds, 0...86_400,
+            "Commits wait while a voter's database is further behind than this, in seconds. 0: they never wait."),
+    ]
+
+    private static let wal: [Setting] = [
+        .integer("wal", "batch_size", \.wal.batchSize, 1...100_000, "The most transactions in one batch of the log."),
+        .integer(
+            "wal", "flush_interval_ms", \.wal.flushIntervalMs, 0...60_000,
+            "How long a Galera bridge may collect transactions for one batch. Commits never wait for this."),
+        .boolean("wal", "compression", \.wal.compression, "Whether the log is compressed on the disk (LZ4)."),
+        .integer("wal", "segment_size_mb", \.wal.segmentSizeMB, 1...4_096, "The size of one file of the log."),
+        .integer(
+            "wal", "retention_hours", \.wal.retentionHours, 0...87_600,
+            "How long entries stay in the log although all members have them. wal.max_size_mb removes them sooner."),
+        .boolean("wal", "fsync", \.wal.fsync, "false: a loss of power loses confirmed writes. For tests only."),
+        .integer(
+            "wal", "max_size_mb", \.wal.maxSizeMB, 64...1_000_000_000,
+            "The largest size of the log. A member that needs older entries gets a copy of a database."),
+        .integer(
+            "wal", "max_fragment_kb", \.wal.maxFragmentKB, 64...32_768,
+            "Larger transactions are split into pieces of this size."),
+    ]
+
+    private static let cluster: [Setting] = [
+        .text(
+            "cluster", "name", \.cluster.name, example: "\"production\"",
+            "The name of the cluster. It keeps a host from joining the wrong one."),
+        .list(
+            "cluster", "peers", \.cluster.peers, kind: .addresses,
+            "Members through which a new node joins. Leave it empty on the first node."),
+        .integer(
+            "cluster", "heartbeat_interval_ms", \.cluster.heartbeatIntervalMs, 10...60_000,
+            "The longest time between two messages from the leader. At most half of cluster.election_timeout_min_ms."),
+        .integer(
+            "cluster", "election_timeout_ms", \.cluster.electionTimeoutMs, 50...600_000, example: "2000",
+            "Sets the next two settings: the minimum to this value, and the maximum to twice this value."),
+        .integer(
+            "cluster", "election_timeout_min_ms", \.cluster.electionTimeoutMinMs, 50...600_000,
+            "How long the leader must be silent, at least, before a follower starts an election."),
+        .integer(
+            "cluster", "election_timeout_max_ms", \.cluster.electionTimeoutMaxMs, 50...1_200_000,
+            "A follower starts an election after a random silence of the leader, between the minimum and this."),
+        .boolean(
+            "cluster", "disable_auto_election", \.cluster.disableAutoElection,
+            "true: only `wolfscale switchover` changes the leader. If the leader fails, writes wait until it is back."),
+        .boolean(
+            "cluster", "site_takeover", \.cluster.siteTakeover,
+            "true, on a witness at a third place: when the primary site is lost, the other one takes over by itself, without the last writes."
+        ),
+    ]
+
+    private static let tls: [Setting] = [
+        .text(
+            "tls", "ca", \.tls.ca, kind: .path, example: "\"/etc/wolfscale/ca.pem\"",
+            "The cluster's CA. Set all three files, or none. If not given, those in <data_dir>/tls are used."),
+        .text(
+            "tls", "certificate", \.tls.certificate, kind: .path, example: "\"/etc/wolfscale/node.pem\"",
+            "The certificate of this node."),
+        .text(
+            "tls", "private_key", \.tls.privateKey, kind: .path, example: "\"/etc/wolfscale/node.key\"",
+            "The key of this certificate."),
+        .boolean(
+            "tls", "required", \.tls.required,
+            "false: members without certificates may talk over any network, neither encrypted nor authenticated."),
+    ]
+
+    private static let link: [Setting] = [
+        .choice(
+            "link", "compression", \.link.compression,
+            "How data for distant members is compressed. zstd saves the most; lz4 and none need less processor time."),
+        .choice(
+            "link", "congestion", \.link.congestion,
+            "TCP congestion control for connections to members. If the kernel refuses it, the host's own is used."),
+        .integer(
+            "link", "streams", \.link.streams, 1...16,
+            "How many connections carry data to one member. More than one helps on lossy lines without bbr."),
+        .integer(
+            "link", "window_mb", \.link.windowMB, 1...1_024,
+            "How much another member may send to this node before it is on the disk here."),
+        .integer(
+            "link", "timeout_ms", \.link.timeoutMs, 100...600_000,
+            "A connection to a member is closed when it is silent for this long."),
+    ]
+
+    private static let relay: [Setting] = [
+        .text(
+            "relay", "bind_address", \.relay.bindAddress, kind: .address(anyPort: true),
+            "Where databases fetch committed transactions from the agent. Port 0 takes any free port."),
+        .text(
+            "relay", "advertise_address", \.relay.advertiseAddress, kind: .address(anyPort: false),
+            example: "\"bridge-a.example.com:7656\"", "How Galera nodes reach relay.bind_address."),
+    ]
+
+    private static let galera: [Setting] = [
+        .integer(
+            "galera", "probe_interval_ms", \.galera.probeIntervalMs, 50...60_000,
+            "How often the agent looks at each Galera node.")
+    ]
+
+    private static let api: [Setting] = [
+        .boolean("api", "enabled", \.api.enabled, "Whether the HTTP API and the web console run."),
+        .text("api", "bind_address", \.api.bindAddress, kind: .address(anyPort: false), "Where the HTTP API listens."),
+        .text(
+            "api", "token_file", \.api.tokenFile, kind: .path, example: "\"wolfscale.token\"",
+            "A file with the token that commands on this host send. `wolfscale init` makes one with the role admin."),
+        .boolean(
+            "api", "tls", \.api.tls,
+            "true: the API uses HTTPS, with the certificate of this node unless api.tls_certificate names another."),
+        .text(
+            "api", "tls_certificate", \.api.tlsCertificate, kind: .path, example: "\"/etc/wolfscale/api.pem\"",
+            "The API's own certificate, followed by those that signed it. It must name the host that other members use."
+        ),
+        .text(
+            "api", "tls_private_key", \.api.tlsPrivateKey, kind: .path, example: "\"/etc/wolfscale/api.key\"",
+            "The key of this certificate."),
+        .text(
+            "api", "tls_ca", \.api.tlsCA, kind: .path, example: "\"/etc/wolfscale/api-ca.pem\"",
+            "The authorities for other members' APIs. If not given: the cluster's CA; with api.tls_certificate, the system's."
+        ),
+        .boolean("api", "loopback_exempt", \.api.loopbackExempt, "false: the same as api.loopback_role = \"none\"."),
+        .choice(
+            "api", "loopback_role", \.api.loopbackRole,
+            "What every user of this machine may do by HTTP without a token. The roles are those of tokens."),
+        .integer(
+            "api", "rate_limit_per_second", \.api.rateLimitPerSecond, 0...1_000_000,
+            "The most requests a second for each token or address. Status requests do not count. 0: no limit."),
+        .integer(
+            "api", "write_timeout_ms", \.api.writeTimeoutMs, 100...600_000,
+            "How long a write may take. After that, the answer is 504."),
+        .integer(
+            "api", "query_timeout_ms", \.api.queryTimeoutMs, 100...86_400_000,
+            "How long a query may take, including the transfer of the result."),
+        .integer(
+            "api", "idempotency_hours", \.api.idempotencyHours, 1...8_760,
+            "How long the answers to requests with an Idempotency-Key are kept."),
+    ]
+
+    private static let proxy: [Setting] = [
+        .boolean("proxy", "enabled", \.proxy.enabled, "Whether the proxy for MySQL clients runs."),
+        .text("proxy", "bind_address", \.proxy.bindAddress, kind: .address(anyPort: false), "Where the proxy listens."),
+        .choice(
+            "proxy", "read_consistency", \.proxy.readConsistency,
+            "What a read sees at least. causal: its session's writes; leader: all confirmed writes; eventual: any state."
+        ),
+        .integer(
+            "proxy", "max_connections", \.proxy.maxConnections, 1...1_000_000, "The most clients at the same time."),
+        .integer(
+            "proxy", "failover_wait_ms", \.proxy.failoverWaitMs, 0...600_000,
+            "How long a statement waits for a new leader before the client gets an error."),
+        .integer(
+            "proxy", "causal_timeout_ms", \.proxy.causalTimeoutMs, 0...600_000,
+            "How long a causal read waits for the local database. After that, the leader answers."),
+        .choice(
+            "proxy", "stale_reads", \.proxy.staleReads,
+            "Whether the local database answers reads while there is no leader."),
+        .integer(
+            "proxy", "max_staleness_seconds", \.proxy.maxStalenessSeconds, 0...86_400,
+            "Followers that are further behind are not read. 0: no limit."),
+        .text(
+            "proxy", "tls_certificate", \.proxy.tlsCertificate, kind: .path, example: "\"/etc/wolfscale/proxy.pem\"",
+            "A PEM file: the certificate for clients that use TLS, then those that signed it. If not given, the proxy makes a certificate."
+        ),
+        .text(
+            "proxy", "tls_private_key", \.proxy.tlsPrivateKey, kind: .path, example: "\"/etc/wolfscale/proxy.key\"",
+            "The key of this certificate."),
+        .boolean("proxy", "tls_required", \.proxy.tlsRequired, "true: clients without TLS are refused."),
+        .choice(
+            "proxy", "database_tls", \.proxy.databaseTLS,
+            "TLS to the databases. required: encrypted; verify: encrypted, and the certificate is checked. Not for tunnels."
+        ),
+        .text(
+            "proxy", "database_tls_ca", \.proxy.databaseTLSCA, kind: .path,
+            example: "\"/etc/wolfscale/databases-ca.pem\"",
+            "The authorities that sign the databases' certificates (PEM). If not given, verify uses the system's."),
+        .list(
+            "proxy", "proxy_protocol_networks", \.proxy.proxyProtocolNetworks,
+            "Load balancers that may state clients' addresses by a PROXY header, such as [\"10.0.0.5\", \"fd00::/8\"]."),
+        .boolean(
+            "proxy", "proxy_protocol_to_server", \.proxy.proxyProtocolToServer,
+            "true: the databases learn the client's address. Each must list the agents in its proxy_protocol_networks."),
+        .boolean(
+            "proxy", "tunnel", \.proxy.tunnel,
+            "true: proxies reach the databases of other members through the agents there. Set it on all members."),
+        .integer(
+            "proxy", "pool", \.proxy.pool, 0...10_000,
+            "How many database connections are kept for the next clients, for a minute at most. 0: none."),
+        .list(
+            "proxy", "members", \.proxy.members, kind: .addresses,
+            "For `wolfscale proxy` only: the HTTP APIs of some members, such as [\"db1:8080\", \"db2:8080\"]."),
+        .integer(
+            "proxy", "nearest_window_ms", \.proxy.nearestWindowMs, 0...10_000,
+            "For `wolfscale proxy` only: followers are read if they are at most this much further away than the nearest."
+        ),
+        .list(
+            "proxy", "read_weights", \.proxy.readWeights,
+            "For `wolfscale proxy` only: shares of the sessions, such as [\"db2=3\", \"db3=0\"]. Others have 1; 0: never read."
+        ),
+    ]
+
+    private static let backup: [Setting] = [
+        .text(
+            "backup", "destination", \.backup.destination, example: "\"/mnt/backup/shop\"",
+            "A folder, or s3://BUCKET/PREFIX. The same on all members. If not given, there are no backups."),
+        .text(
+            "backup", "schedule", \.backup.schedule,
+            "When the data is copied: every \"12h\" or \"7d\", or at a time of the host's clock, such as \"02:30\"."),
+        .integer(
+            "backup", "keep", \.backup.keep, 1...1_000,
+            "How many copies of the data are kept. The log is kept since the oldest one."),
+        .text(
+            "backup", "encryption_key_file", \.backup.encryptionKeyFile, kind: .path, example: "\"backup.key\"",
+            "A file with the key for backups. Keep a copy elsewhere. To make one, run: openssl rand -hex 32."),
+        .integer(
+            "backup", "log_interval_seconds", \.backup.logIntervalSeconds, 1...3_600,
+            "How often new writes are stored. If all hosts are lost, newer writes are lost too."),
+        .integer(
+            "backup", "check_days", \.backup.checkDays, 0...365,
+            "How often the newest backup is restored for a trial, on a follower that has room. 0: never."),
+    ]
+
+    private static let log: [Setting] = [
+        .choice("log", "level", \.log.level, "Messages below this level are not logged."),
+        .choice("log", "format", \.log.format, "text: for people; json: one object a line, for programs."),
+    ]
+}

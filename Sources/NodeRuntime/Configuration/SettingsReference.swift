@@ -1,0 +1,69 @@
+/// The page docs/settings.md, made from the settings themselves. A test compares the two.
+package enum SettingsReference {
+    package static func render() -> String {
+        var lines = introduction
+        for section in Setting.sections {
+            lines += ["", "## \(section)", "", purpose[section] ?? "", "", "| setting | default | values | meaning |"]
+            lines.append("|---|---|---|---|")
+            for setting in Setting.all where setting.section == section { lines.append(row(setting)) }
+            if section == "galera" { lines += endpoint }
+        }
+        return lines.joined(separator: "\n") + "\n"
+    }
+
+    private static func row(_ setting: Setting) -> String {
+        let standard = setting.fallback.map { "`\($0)`" } ?? "–"
+        // Markdown takes <…> for HTML.
+        let meaning = setting.doc.split(separator: "<", omittingEmptySubsequences: false).joined(separator: "\\<")
+        return "| `\(setting.key)` | \(standard) | \(values(setting.kind)) | \(meaning) |"
+    }
+
+    private static func values(_ kind: Setting.Kind) -> String {
+        switch kind {
+        case .text, .secret: "text"
+        case .address: "`host:port`"
+        case .path: "path"
+        case .integer(let range): "\(range.lowerBound) to \(range.upperBound)"
+        case .boolean: "`true`, `false`"
+        case .choice(let choices): choices.map { "`\"\($0)\"`" }.joined(separator: ", ")
+        case .texts: "list of texts"
+        case .addresses: "list of `host:port`"
+        }
+    }
+
+    private static let introduction = [
+        "# Settings", "",
+        "**What does this setting do, and what is its default?** All settings are in one TOML file, usually",
+        "`/etc/wolfscale/wolfscale.toml`. `wolfscale init` writes a commented file with all of them:", "",
+        "```toml", "[node]", "id = \"db1\"", "", "[database]", "port = 3306", "```", "",
+        "- Restart the agent after a change. `wolfscale validate` checks the file first.",
+        "- `wolfscale info` shows the settings in use.",
+        "- Environment variables override the file: `WOLFSCALE_NODE_ID` sets `node.id`.",
+        "- Relative paths start at the folder of the file.",
+        "- Units are at the end of the names: `_ms` are milliseconds, `_us` are microseconds.", "",
+        "This page is made by `wolfscale info --reference`. To change a text, change it in",
+        "`Sources/NodeRuntime/Configuration`.",
+    ]
+
+    private static let purpose = [
+        "node": "This host as a member of the cluster.",
+        "database": "The MariaDB server beside the agent. See [Install](install.md#the-database-that-the-agent-runs).",
+        "replication": "When a commit is confirmed.",
+        "wal": "The replicated log on the disk of this host. See [Tune](tune.md#how-long-a-member-may-be-away).",
+        "cluster": "Joining, and electing a leader. See [Tune](tune.md#how-fast-a-failover-is).",
+        "tls": "The certificates of the members. See [Secure](secure.md#certificates).",
+        "link": "Connections to the other members. See [Tune](tune.md#links-between-sites).",
+        "relay": "Where databases read the log. Only Galera bridges need these settings.",
+        "galera": "The nodes of a [Galera bridge](galera-bridge.md).",
+        "api": "The HTTP API and the web console. See [HTTP API](API.md) and [Secure](secure.md#https).",
+        "proxy": "The proxy for MySQL clients. See [Connect](connect.md) and the [proxy reference](proxy.md).",
+        "backup": "Automatic backups. See [Back up and restore](backup.md).",
+        "log": "What the agent writes to its log.",
+    ]
+
+    private static let endpoint = [
+        "", "Each Galera node has a section of its own. The healthy node with the highest `weight` is used:", "",
+        "```toml", "[[galera.endpoint]]", "host = \"galera1\"", "port = 3306      # the default",
+        "weight = 100     # the default", "```",
+    ]
+}

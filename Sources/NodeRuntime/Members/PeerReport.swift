@@ -1,0 +1,108 @@
+import API
+import ClusterCore
+import Foundation
+import Logging
+import NIOCore
+import ReplicatedLog
+import WANLink
+
+/// What a node tells the others about itself twice a second, for `/cluster` and for the choice of a successor.
+package struct PeerReport: Codable, Sendable {
+    package var applied: LSN
+    package var last: LSN
+    /// As `database` in `/status`: the state of its database role.
+    package var database: ServingState
+    /// Whether the database could become the primary.
+    package var mayLead: Bool
+    /// Raft's term; missing in reports of older versions, as what follows.
+    package var term: Term?
+    /// `host:port` of the database, as far as that is reachable from elsewhere.
+    package var sql: String?
+    /// The leader's word on who needs entries that its log no longer has.
+    package var leftBehind: [NodeNumber]?
+    /// How old the oldest transaction is that the database has not applied; nil when that is not known.
+    package var lagSeconds: Double?
+    /// Whether a client keeps its database from applying the log. If it is elected, such clients are disconnected.
+    package var waitsForLock: Bool?
+    /// The leader's word on how far the members have to go that are far behind, by their numbers.
+    package var catchUps: [String: CatchUp]?
+    /// Of a bridge's member: its site.
+    package var site: BridgeSiteStatus?
+    /// Tells which of the HTTP API's tokens it knows.
+    package var tokens: String?
+    /// Where the newest membership stands in the log that it knows.
+    package var membership: LSN?
+    /// The transaction at which the database stopped applying the log for good.
+    package var stoppedAt: String?
+    /// While its database is replaced by a copy.
+    package var rebuild: RebuildRecord?
+    /// When its database was last replaced by a copy.
+    package var copiedAt: String?
+    /// Why its database is not active.
+    package var condition: MemberCondition?
+    package var pause: Pause?
+    /// The libraries of plugins that its database has loaded.
+    package var plugins: [String]?
+    /// Of the leader's database: events that somebody switched off, as `schema.name`.
+    package var disabledEvents: [String]?
+    /// Of a bridge's primary site.
+    package var siteEvents: SiteEvents?
+    /// The term of its last entry.
+    package var lastTerm: Term?
+    /// Where the present era of terms begins in its log, after a recovery without a majority.
+    package var eraStart: LSN?
+    /// Whether it could make backups.
+    package var canMakeBackups: Bool?
+    /// The leader's word on who makes them.
+    package var backupKeeper: NodeNumber?
+    /// Of the member that makes them.
+    package var backup: BackupStatus?
+    /// The leader's, of the members' rows.
+    package var verification: VerificationStatus?
+    /// While an administrator waits for one there. The time of the request, in milliseconds since 1970, is only its name.
+    package var backupAskedMs: Int64?
+    /// For the web console, which shows what flows in the whole cluster.
+    package var traffic: MemberTraffic?
+    /// For `wolfscale upgrade`.
+    package var software: MemberSoftware?
+    /// For the receiver's requests to the sender's HTTP API; another one for each member.
+    package var apiKey: String?
+    /// Whether its HTTP API takes requests over the members' links.
+    package var apiByLink: Bool?
+    /// Members whose key was stolen, and since when only newer certificates count.
+    package var renewedKeys: [String: Date]?
+    /// What happened to the cluster lately.
+    package var story: [ClusterStory.Line]?
+    /// Its `cluster.site_takeover`; missing in releases that know neither that nor feeders.
+    package var siteTakeover: Bool?
+    /// Of a member that stands by: it has all that was committed so long ago.
+    package var logAgeSeconds: Double?
+    /// The lines of the story that older releases cannot read.
+    package var troubles: [ClusterStory.Line]?
+
+    /// With what every release says.
+    package init(applied: LSN, last: LSN, database: ServingState, mayLead: Bool) {
+        self.applied = applied
+        self.last = last
+        self.database = database
+        self.mayLead = mayLead
+    }
+}
+
+/// A report and when it came.
+package struct ReceivedReport: Sendable {
+    package var content: PeerReport
+    package var at: ClusterCore.Instant
+
+    package init(content: PeerReport, at: ClusterCore.Instant) {
+        self.content = content
+        self.at = at
+    }
+
+    /// A member that is silent for so long may be gone.
+    static let lifetime = Duration.milliseconds(2_500)
+
+    package func recent(_ now: ClusterCore.Instant) -> PeerReport? {
+        now.duration(since: at) < Self.lifetime ? content : nil
+    }
+}

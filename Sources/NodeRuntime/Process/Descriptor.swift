@@ -1,0 +1,92 @@
+import CLinux
+import Foundation
+import Glibc
+
+/// A file, pipe or socket that is used from threads that may wait.
+package struct Descriptor: Sendable {
+    package let number: CInt
+
+    package init(_ number: CInt) { self.number = number }
+
+    package struct Failure: Error, CustomStringConvertible {
+        package var code: CInt
+
+        package init(code: CInt) {
+            self.code = code
+        }
+        package var description: String { String(cString: strerror(code)) }
+    }
+
+    /// Closed in children. - Returns: the end to read from, and the one to write to.
+    package static func pipe() throws(Failure) -> (Descriptor, Descriptor) {
+        var ends: [CInt] = [0, 0]
+        guard wolfscale_pipe(&ends) == 0 else { throw Failure(code: errno) }
+        return (Descriptor(ends[0]), Descriptor(ends[1]))
+    }
+
+    /// Two connected sockets.
+    package static func socketPair() throws(Failure) -> (Descriptor, Descriptor) {
+        var ends: [CInt] = [0, 0]
+        let type = CInt(SOCK_STREAM.rawValue) | CInt(SOCK_CLOEXEC.rawValue)
+        guard socketpair(AF_UNIX, type, 0, &ends) == 0 else { throw Failure(code: errno) }
+        return (Descriptor(ends[0]), Descriptor(ends[1]))
+    }
+
+    package func close() { _ = Glibc.close(number) }
+
+    /// Ends both directions; whoever waits on the socket wakes up.
+    package func shutDown() { _ = shutdown(number, CInt(SHUT_RDWR)) }
+
+    /// Whether there is something to read, or the end.
+    package func isReadable(within limit: Duration) -> Bool {
+        var wait = pollfd(fd: number, events: Int16(POLLIN), revents: 0)
+        return poll(&wait, 1, Int32(clamping: Int64(limit / .milliseconds(1)))) > 0
+    }
+
+    /// What is there, at most `count` bytes; empty at the end.
+    package func read(upTo count: Int) throws(Failure) -> [UInt8] {
+        var failure: CInt = 0
+        let bytes = [UInt8](unsafeUninitializedCapacity: count) { space, filled in
+            var result: Int
+            repeat { result = Glibc.read(number, space.baseAddress, count) } while result < 0 && errno == EINTR
+            if result < 0 { failure = errno }
+            filled = max(0, result)
+        }
+        guard failure == 0 else { throw Failure(code: failure) }
+        return bytes
+    }
+
+    /// Exactly `count` bytes; fewer at the end.
+    package func read(exactly count: Int) throws(Failure) -> [UInt8] {
+        var bytes: [UInt8] = []
+        while bytes.count < count {
+            let more = try read(upTo: count - bytes.count)
+            if more.isEmpty { break }
+            bytes = bytes.isEmpty ? more : bytes + more
+        }
+        return bytes
+    }
+
+    package func write(_ bytes: [UInt8]) throws(Failure) {
+        var written = 0
+        while written < bytes.count {
+            let result = bytes.withUnsafeBytes { Glibc.write(number, $0.baseAddress! + written, $0.count - written) }
+            if result < 0 && errno == EINTR { continue }
+            guard result > 0 else { throw Failure(code: errno) }
+            written += result
+        }
+    }
+}
+
+/// Work that may wait for minutes gets a thread of its own.
+package enum BlockingThread {
+    package static func run<T: Sendable>(
+        _ name: String, _ body: @escaping @Sendable () throws -> T
+    ) async throws -> T {
+        try await withCheckedThrowingContinuation { continuation in
+            let thread = Thread { continuation.resume(with: Result(catching: body)) }
+            thread.name = name
+            thread.start()
+        }
+    }
+}

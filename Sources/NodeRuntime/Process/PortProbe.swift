@@ -1,0 +1,67 @@
+import CLinux
+import CoreFoundation
+import Glibc
+import WANLink
+
+/// Whether a port could be listened on: binds it for a moment and lets it go.
+package enum PortProbe {
+    package enum Answer: Equatable {
+        case free
+        case taken(String)
+    }
+
+    package static func tryBinding(_ address: PeerAddress) -> Answer {
+        var hints = addrinfo()
+        hints.ai_flags = AI_PASSIVE
+        hints.ai_socktype = CInt(SOCK_STREAM.rawValue)
+        var found: UnsafeMutablePointer<addrinfo>?
+        let host = address.host == "*" ? nil : address.host
+        guard getaddrinfo(host, String(address.port), &hints, &found) == 0, let first = found else {
+            return .taken("\(address.host) cannot be resolved")
+        }
+        defer { freeaddrinfo(found) }
+        let descriptor = socket(first.pointee.ai_family, first.pointee.ai_socktype, first.pointee.ai_protocol)
+        guard descriptor >= 0 else { return .taken(String(cString: strerror(errno))) }
+        defer { close(descriptor) }
+        var on: CInt = 1
+        setsockopt(descriptor, SOL_SOCKET, SO_REUSEADDR, &on, socklen_t(MemoryLayout<CInt>.size))
+        guard bind(descriptor, first.pointee.ai_addr, first.pointee.ai_addrlen) == 0, listen(descriptor, 1) == 0 else {
+            return .taken(String(cString: strerror(errno)).lowercased())
+        }
+        return .free
+    }
+}
+
+extension PortProbe {
+    /// One of loopback that nobody uses now.
+    package static func freePort() throws(CommandFailure) -> Int {
+        for _ in 0..<100 {
+            let port = Int.random(in: 20_000..<32_000)
+            if tryBinding(PeerAddress(host: "127.0.0.1", port: port)) == .free { return port }
+        }
+        throw CommandFailure("there is no free port")
+    }
+}
+
+/// Whether an agent runs on a data directory, without disturbing it.
+package enum AgentLock {
+    package enum State: Equatable {
+        case held
+        case free
+        case unreadable
+    }
+
+    package static func holder(dataDirectory: String) -> State {
+        let descriptor = open(dataDirectory + "/lock", O_RDONLY | O_CLOEXEC)
+        guard descriptor >= 0 else { return errno == EACCES ? .unreadable : .free }
+        defer { close(descriptor) }
+        if flock(descriptor, LOCK_SH | LOCK_NB) == 0 { return .free }
+        return errno == EWOULDBLOCK ? .held : .unreadable
+    }
+
+    /// The permission bits; nil when the file cannot be looked at.
+    package static func mode(of path: String) -> mode_t? {
+        var status = stat()
+        return stat(path, &status) == 0 ? status.st_mode & 0o777 : nil
+    }
+}

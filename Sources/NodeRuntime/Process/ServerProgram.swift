@@ -1,0 +1,64 @@
+import Foundation
+import Probes
+
+/// MariaDB's programs on this machine.
+package enum ServerProgram {
+    /// Looks in `PATH` and where Debian and Red Hat put servers.
+    package static func find(_ name: String) -> String? {
+        let path = ProcessInfo.processInfo.environment["PATH"] ?? ""
+        let folders =
+            path.split(separator: ":").map(String.init) + ["/usr/sbin", "/usr/local/sbin", "/usr/bin", "/usr/libexec"]
+        return folders.map { "\($0)/\(name)" }.first { FileManager.default.isExecutableFile(atPath: $0) }
+    }
+
+    package static func version(of server: String) -> ServerVersion? {
+        run(server, ["--version"]).flatMap { ServerVersion(programOutput: $0) }
+    }
+
+    package static func check(_ server: String) -> Check {
+        guard let version = version(of: server) else {
+            return Check("mariadbd", .failed, "\(server) --version gave no version of MariaDB")
+        }
+        return check(server, version)
+    }
+
+    static func check(_ server: String, _ version: ServerVersion) -> Check {
+        guard version.truncatesUnacknowledgedTail else {
+            return Check(
+                "mariadbd", .failed,
+                "\(server) is MariaDB \(version), which is too old: after a crash it keeps writes that no majority has. Install "
+                    + "10.6.19, 10.11.9, 11.4.3 or a later release")
+        }
+        return Check("mariadbd", .ok, "\(server) is MariaDB \(version)")
+    }
+
+    /// What a server says about the first option that it does not take. It only reads them, and ends.
+    package static func refusal(of options: [String], by server: String) -> String? {
+        let arguments = ["--no-defaults"] + options.map { "--" + $0 } + ["--verbose", "--help"]
+        guard !options.isEmpty, let (status, errors) = run(server, arguments, reading: \.standardError), status != 0
+        else { return nil }
+        let line = errors.split(separator: "\n").last { $0.contains("[ERROR]") }
+        return line.flatMap { $0.split(separator: "[ERROR] ", maxSplits: 1).last.map(String.init) }
+    }
+
+    private static func run(_ program: String, _ arguments: [String]) -> String? {
+        guard let (status, output) = run(program, arguments, reading: \.standardOutput), status == 0 else { return nil }
+        return output
+    }
+
+    private static func run(
+        _ program: String, _ arguments: [String], reading output: ReferenceWritableKeyPath<Process, Any?>
+    ) -> (status: Int32, output: String)? {
+        let process = Process()
+        process.executableURL = URL(fileURLWithPath: program)
+        process.arguments = arguments
+        process.standardOutput = FileHandle.nullDevice
+        process.standardError = FileHandle.nullDevice
+        let pipe = Pipe()
+        process[keyPath: output] = pipe
+        do { try process.run() } catch { return nil }
+        let data = pipe.fileHandleForReading.readDataToEndOfFile()
+        process.waitUntilExit()
+        return (process.terminationStatus, String(decoding: data, as: UTF8.self))
+    }
+}

@@ -1,0 +1,184 @@
+import ClusterCore
+import Foundation
+import MariaDBClient
+
+/// Something in a database that has no rows: an account, a trigger, a routine, a view or an event.
+package struct DatabaseObject: Codable, Equatable, Sendable {
+    /// For people.
+    package var name: String
+    /// What to run to make it, and in which settings.
+    package var statement: String
+    package var settings: [String] = []
+    /// Whose account or grant it is.
+    package var user: String?
+
+    package init(name: String, statement: String, settings: [String] = [], user: String? = nil) {
+        self.name = name
+        self.statement = statement
+        self.settings = settings
+        self.user = user
+    }
+}
+
+/// Makes objects.
+package struct ObjectWriter {
+    /// An administrator's.
+    package let cluster: SQLSession
+    package let note: (_ name: String, _ error: SQLError) -> Void
+
+    package init(cluster: SQLSession, note: @escaping (_ name: String, _ error: SQLError) -> Void) {
+        self.cluster = cluster
+        self.note = note
+    }
+
+    private static let readOnly: UInt32 = 1290
+    private static let eventExists: UInt32 = 1537
+
+    /// Views may need other views, and grants need what they are for. So this goes through the list until nothing more succeeds.
+    package func create(_ items: [DatabaseObject]) throws(SQLError) {
+        var open = items
+        while !open.isEmpty {
+            var failures: [(item: DatabaseObject, error: SQLError)] = []
+            for item in open {
+                do throws(SQLError) {
+                    for setting in item.settings { try cluster.query(setting) }
+                    try cluster.query(item.statement)
+                } catch {
+                    guard error.kind == .server, error.errno != Self.readOnly else { throw error }
+                    if error.errno != Self.eventExists { failures.append((item, error)) }
+                }
+            }
+            guard failures.count < open.count else {
+                for (item, error) in failures { note(item.name, error) }
+                return
+            }
+            open = failures.map(\.item)
+        }
+    }
+}
+
+/// Reads the objects of a server.
+package struct ObjectReader {
+    package let source: SQLSession
+    package let includes: (_ schema: String) -> Bool
+    package let note: (_ name: String, _ error: SQLError) -> Void
+    /// Whether accounts that exist where the objects go are made anew.
+    package var replacesAccounts = false
+
+    package init(
+        source: SQLSession, includes: @escaping (_ schema: String) -> Bool,
+        note: @escaping (_ name: String, _ error: SQLError) -> Void, replacesAccounts: Bool = false
+    ) {
+        self.source = source
+        self.includes = includes
+        self.note = note
+        self.replacesAccounts = replacesAccounts
+    }
+
+    package func programs() throws(SQLError) -> [DatabaseObject] {
+        try triggers()
+            + objects(
+                "SELECT ROUTINE_SCHEMA, ROUTINE_TYPE, SPECIFIC_NAME FROM information_schema.ROUTINES ORDER BY 1, 2, 3")
+            + objects("SELECT TABLE_SCHEMA, 'VIEW', TABLE_NAME FROM information_schema.VIEWS ORDER BY 1, 3")
+    }
+
+    /// - Parameter table: Nil for those of all tables.
+    package func triggers(of table: TableName? = nil) throws(SQLError) -> [DatabaseObject] {
+        let condition = try table.map { table throws(SQLError) in
+            "WHERE EVENT_OBJECT_SCHEMA = '\(try source.escape(table.schema))' "
+                + "AND EVENT_OBJECT_TABLE = '\(try source.escape(table.name))'"
+        }
+        return try objects(
+            """
+            SELECT TRIGGER_SCHEMA, 'TRIGGER', TRIGGER_NAME FROM information_schema.TRIGGERS \(condition ?? "") \
+            ORDER BY ACTION_ORDER
+            """)
+    }
+
+    package func events() throws(SQLError) -> [DatabaseObject] {
+        try objects("SELECT EVENT_SCHEMA, 'EVENT', EVENT_NAME FROM information_schema.EVENTS ORDER BY 1, 3")
+    }
+
+    /// - Parameter query: Gives schema, kind and name.
+    private func objects(_ query: String) throws(SQLError) -> [DatabaseObject] {
+        var items: [DatabaseObject] = []
+        for row in try source.query(query).rows {
+            guard let schema = row[0], let kind = row[1], let name = row[2], includes(schema) else { continue }
+            let label = "\(kind.lowercased()) \(schema).\(name)"
+            do throws(SQLError) {
+                // Names in this database are then written without it.
+                let use = "USE \(SQLSession.quoted(schema))"
+                try source.query(use)
+                let shown =
+                    try source.query("SHOW CREATE \(kind) \(SQLSession.quoted(name))").dictionaries.first ?? [:]
+                let statement = shown.first { $0.key.hasPrefix("Create ") || $0.key == "SQL Original Statement" }
+                guard let statement = statement?.value else {
+                    throw SQLError(kind: .server, message: "the account may not see its definition")
+                }
+                var settings = [use, "SET SESSION sql_mode = '\(shown["sql_mode"] ?? "")'"]
+                if let zone = shown["time_zone"] { settings.append("SET SESSION time_zone = '\(zone)'") }
+                if let collation = shown["collation_connection"] {
+                    settings.append("SET SESSION collation_connection = '\(collation)'")
+                }
+                items.append(DatabaseObject(name: label, statement: statement, settings: settings))
+            } catch {
+                guard error.kind == .server else { throw error }
+                note(label, error)
+            }
+        }
+        return items
+    }
+
+    /// Accounts, then what they may do.
+    ///
+    /// - Parameter look: Sees each account's definition.
+    package func accounts(
+        look: (_ statement: String, _ name: String) throws(SQLError) -> Void = { _, _ in }
+    ) throws(SQLError) -> [DatabaseObject] {
+        // Roles first: accounts are given them.
+        let rows = try source.query("SELECT User, Host, is_role = 'Y' FROM mysql.user ORDER BY 3 DESC, 1, 2").rows
+        var accounts: [DatabaseObject] = []
+        var grants: [DatabaseObject] = []
+        for row in rows {
+            guard let user = row[0], let host = row[1], !user.isEmpty, !ServerOwned.isAccount(user: user, host: host)
+            else { continue }
+            let isRole = row[2] == "1"
+            let name = isRole ? SQLSession.quoted(user) : "\(SQLSession.quoted(user))@\(SQLSession.quoted(host))"
+            do throws(SQLError) {
+                if isRole {
+                    accounts.append(
+                        DatabaseObject(
+                            name: "role \(name)", statement: "CREATE ROLE IF NOT EXISTS \(name)", user: user))
+                } else if let statement = try source.query("SHOW CREATE USER \(name)").scalar {
+                    try look(statement, name)
+                    let create = replacesAccounts ? "CREATE OR REPLACE USER" : "CREATE USER IF NOT EXISTS"
+                    accounts.append(
+                        DatabaseObject(
+                            name: "account \(name)", statement: create + statement.dropFirst("CREATE USER".count),
+                            user: user))
+                }
+                for row in try source.query("SHOW GRANTS FOR \(name)").rows {
+                    // Every new server gives root this one.
+                    guard let grant = row[0], !grant.hasPrefix("GRANT PROXY ON ``@`%`") else { continue }
+                    let statement = Self.withoutPassword(grant)
+                    grants.append(DatabaseObject(name: statement, statement: statement, user: user))
+                }
+            } catch {
+                guard error.kind == .server else { throw error }
+                // The server itself ignores accounts of host names when it looks none up.
+                if error.errno != Self.noSuchUser { note("account \(name)", error) }
+            }
+        }
+        return accounts + grants
+    }
+
+    private static let noSuchUser: UInt32 = 1133
+
+    /// A grant that has the password would change that of an account in the cluster.
+    static func withoutPassword(_ grant: String) -> String {
+        guard let place = grant.range(of: " IDENTIFIED ") else { return grant }
+        let rest = grant[place.upperBound...]
+        let end = [" REQUIRE ", " WITH "].compactMap { rest.range(of: $0)?.lowerBound }.min() ?? rest.endIndex
+        return String(grant[..<place.lowerBound] + rest[end...])
+    }
+}

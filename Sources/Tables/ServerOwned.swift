@@ -1,0 +1,25 @@
+import MariaDBClient
+
+/// What every server has by itself. It is no application's, so copies leave it out.
+package enum ServerOwned {
+    private static let databases: Set = ["mysql", "sys", "information_schema", "performance_schema"]
+
+    package static func isDatabase(_ name: String) -> Bool { databases.contains(name.lowercased()) }
+
+    package static func isAccount(user: String, host: String) -> Bool {
+        switch user.lowercased() {
+        case "root": ["localhost", "127.0.0.1", "::1"].contains(host.lowercased())
+        case "mysql", "mariadb.sys": host.lowercased() == "localhost"
+        case "wolfscale_agent", "wolfscale_import", "public": true
+        default: false
+        }
+    }
+}
+
+extension SQLSession {
+    /// By name, without the server's own.
+    package func applicationDatabases() throws(SQLError) -> [String] {
+        try query("SELECT SCHEMA_NAME FROM information_schema.SCHEMATA ORDER BY 1").rows.compactMap { $0[0] }
+            .filter { !ServerOwned.isDatabase($0) }
+    }
+}

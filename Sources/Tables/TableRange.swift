@@ -1,0 +1,88 @@
+import MariaDBClient
+
+/// Some of a server's tables, in the order of their names. The server opens no others when it reads from `information_schema`.
+package struct TableRange: Sendable, Hashable {
+    package struct Name: Sendable, Hashable {
+        package var schema: String
+        package var table: String
+
+        init(schema: String, table: String) {
+            self.schema = schema
+            self.table = table
+        }
+
+        /// - Parameter row: Begins with both names.
+        init?(_ row: [String?]) {
+            guard let schema = row[0], let table = row[1] else { return nil }
+            self.init(schema: schema, table: table)
+        }
+
+        /// - Parameter text: `schema.table`; nil when it is not.
+        package init?(_ text: String) {
+            let parts = text.split(separator: ".", maxSplits: 1)
+            guard parts.count == 2 else { return nil }
+            self.init(schema: String(parts[0]), table: String(parts[1]))
+        }
+
+        package var description: String { "\(schema).\(table)" }
+    }
+
+    /// Nil: from the first one on.
+    var after: Name?
+    /// Nil: to the last one.
+    var through: Name?
+    /// Then there is no other.
+    var only: Name?
+
+    package init(after: Name? = nil, through: Name? = nil, only: Name? = nil) {
+        self.after = after
+        self.through = through
+        self.only = only
+    }
+
+    package static let isOrdinary = "NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema')"
+
+    /// - Parameter schema: The column with the schema's name.
+    package func condition(schema: String = "TABLE_SCHEMA") -> String {
+        if let only {
+            return "\(schema) = \(Self.literal(only.schema)) AND TABLE_NAME = \(Self.literal(only.table))"
+        }
+        func bound(_ name: Name, _ sign: String, _ last: String) -> String {
+            let (one, other) = (Self.literal(name.schema), Self.literal(name.table))
+            return "(\(schema) \(sign) \(one) OR \(schema) = \(one) AND TABLE_NAME \(last) \(other))"
+        }
+        return
+            ([after.map { bound($0, ">", ">") }, through.map { bound($0, "<", "<=") }].compactMap { $0 }
+            + ["\(schema) \(Self.isOrdinary)"]).joined(separator: " AND ")
+    }
+
+    package static func literal(_ text: String) -> String {
+        "'\(text.replacing("\\", with: "\\\\").replacing("'", with: "''"))'"
+    }
+
+    /// All tables, views and sequences in the order that ``parts(of:size:)`` needs.
+    package static func names(_ session: SQLSession) throws(SQLError) -> [Name] {
+        try session.query(
+            """
+            SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES WHERE TABLE_SCHEMA \(isOrdinary) \
+            ORDER BY TABLE_SCHEMA, TABLE_NAME
+            """
+        ).rows.compactMap { Name($0) }
+    }
+
+    package func sequences(_ session: SQLSession) throws(SQLError) -> [Name] {
+        try session.query(
+            """
+            SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES \
+            WHERE TABLE_TYPE = 'SEQUENCE' AND \(condition())
+            """
+        ).rows.compactMap { Name($0) }
+    }
+
+    /// Cuts all tables into ranges of so many.
+    /// - Parameter names: Sorted as the server sorts them.
+    package static func parts(of names: [Name], size: Int) -> [TableRange] {
+        let ends = stride(from: size - 1, to: names.count - 1, by: size).map { Optional(names[$0]) }
+        return zip([nil] + ends, ends + [nil]).map { TableRange(after: $0, through: $1) }
+    }
+}

@@ -1,0 +1,103 @@
+import API
+import ClusterCore
+import Keeper
+import MariaDBClient
+import NodeRuntime
+import Tables
+
+/// The rows of the site that is fed, as of one transaction.
+@NodeLoop
+package final class FedSiteRows {
+    private unowned let bridge: BridgeDriver
+    private var snapshot: RowSnapshot?
+    private var release: Task<Void, Never>?
+    private var expiry: Task<Void, Never>?
+
+    /// The site never stands still for longer, whatever becomes of the one that asked.
+    private static let holdMax = Duration.seconds(10)
+    private static let openMax = Duration.seconds(120)
+
+    init(_ bridge: BridgeDriver) { self.bridge = bridge }
+
+    package func answer(_ request: SiteRequest) async -> PeerAnswer {
+        do {
+            switch request {
+            case .hold: try hold()
+            case .look(let lsn, let text):
+                guard let gtid = GTID(text) else { return .refused(reason: "\(text) is no GTID") }
+                try await look(through: lsn, gtid)
+            case .sum(let table, let range): return .checks(try await read(table.sum(of: range)))
+            case .rows(let table, let range):
+                return .checks(try await read(table.sums(of: range, rowsMax: BridgeVerification.rowsListedMax)))
+            case .close: close()
+            }
+            return .done
+        } catch { return .tryLater(reason: "\(error)") }
+    }
+
+    func close() {
+        goOn()
+        expiry?.cancel()
+        snapshot?.close()
+        snapshot = nil
+    }
+
+    private func hold() throws {
+        close()
+        guard case .following(.running) = bridge.bridge.state else {
+            throw KeeperError.wrongState("the site is \(bridge.bridge.state.name)")
+        }
+        bridge.relay.limit = bridge.relay.committed
+        release = Task { [weak self] in
+            do { try await Task.sleep(for: Self.holdMax) } catch { return }
+            self?.bridge.relay.limit = nil
+        }
+    }
+
+    private func goOn() {
+        release?.cancel()
+        release = nil
+        bridge.relay.limit = nil
+    }
+
+    private func look(through lsn: LSN, _ gtid: GTID) async throws {
+        guard let held = bridge.relay.limit, let holder = bridge.holder else {
+            throw KeeperError.wrongState("the site was not waiting")
+        }
+        defer { goOn() }
+        bridge.relay.limit = max(held, lsn)
+        let endpoint = bridge.site[holder]
+        while bridge.relay.limit != nil {
+            let applied = try await endpoint.control.query("SELECT @@global.gtid_binlog_pos").scalar ?? ""
+            if GTIDPosition(applied)?.covers(gtid) == true {
+                let opened = try await RowSnapshot(bridge.login(to: endpoint))
+                let seen = opened.position[gtid.domain]
+                if seen == gtid {
+                    snapshot = opened
+                    return expire()
+                }
+                opened.close()
+                // The last transaction is visible a moment after it is in the binary log.
+                if let seen, seen.sequence > gtid.sequence {
+                    throw KeeperError.wrongState("\(endpoint.name) is past \(gtid), at \(seen)")
+                }
+            }
+            try await Task.sleep(for: .milliseconds(10))
+        }
+        throw KeeperError.wrongState("\(endpoint.name) did not apply \(gtid) in time")
+    }
+
+    private func expire() {
+        expiry = Task { [weak self] in
+            do { try await Task.sleep(for: Self.openMax) } catch { return }
+            self?.close()
+        }
+    }
+
+    private func read(_ statement: String) async throws -> [TableCheck] {
+        guard let snapshot else { throw KeeperError.wrongState("the site holds no rows any more") }
+        return try await snapshot.read { session throws(SQLError) in
+            try session.query(statement).rows.map(TableCheck.init)
+        }
+    }
+}

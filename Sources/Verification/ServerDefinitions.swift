@@ -1,0 +1,115 @@
+import MariaDBClient
+import Tables
+
+/// What a server holds besides rows: accounts with their rights, routines, events, tables and so on.
+///
+/// Each definition has a name and a text. Two servers are equal when they have the same texts. What a part belongs to stands before its
+/// colon: `account app@%: rights on shop.*` is a part of `account app@%`.
+struct ServerDefinitions: Sendable, Equatable {
+    var texts: [String: String]
+
+    init(_ texts: [String: String] = [:]) { self.texts = texts }
+
+    /// One definition that two servers have differently.
+    struct Difference: Sendable, Hashable {
+        var name: String
+        /// Nil where the definition is missing.
+        var leader: String?
+        var member: String?
+
+        init(name: String, leader: String?, member: String?) {
+            self.name = name
+            self.leader = leader
+            self.member = member
+        }
+
+        /// The account, table or whatever the definition is, or is a part of.
+        var object: String { ServerDefinitions.object(of: name) }
+    }
+
+    /// How a member differs from this server, the leader. If a whole object is missing, its parts are not listed.
+    func differences(at member: ServerDefinitions) -> [Difference] {
+        let all = Set(texts.keys).union(member.texts.keys).compactMap { name -> Difference? in
+            let (mine, theirs) = (texts[name], member.texts[name])
+            return mine == theirs ? nil : Difference(name: name, leader: mine, member: theirs)
+        }
+        let missing = Set(all.filter { $0.leader == nil || $0.member == nil }.map(\.name))
+        return all.filter { one in
+            if missing.contains("database \(one.schema)") { return false }
+            // A view has columns, too.
+            let view = one.object.hasPrefix("table ") ? "view " + one.object.dropFirst(6) : ""
+            if texts[view] != nil || member.texts[view] != nil { return false }
+            return one.name == one.object || !missing.contains(one.object)
+        }.sorted { $0.name < $1.name }
+    }
+
+    static func object(of name: String) -> String {
+        var end = name.startIndex
+        while let colon = name[end...].firstIndex(of: ":") {
+            end = name.index(after: colon)
+            if end < name.endIndex, name[end] == " " { return String(name[..<colon]) }
+        }
+        return name
+    }
+
+    /// Reads them all, in a few statements. What other sessions define meanwhile may be there or not.
+    static func read(
+        _ session: SQLSession, _ scopes: [DefinitionScope] = DefinitionScope.all
+    ) throws(SQLError) -> ServerDefinitions {
+        var definitions = ServerDefinitions()
+        for scope in scopes {
+            for row in try session.query(scope.facts).rows {
+                if let name = row[0] { definitions.add(name, row[1] ?? "") }
+            }
+        }
+        return definitions
+    }
+
+    /// From the results of ``DefinitionScope/list(_:run:)``.
+    init(_ checks: some Sequence<TableCheck>) {
+        self.init()
+        for check in checks.sorted(by: { $0.item < $1.item }) {
+            let parts = check.item.split(separator: "\n", maxSplits: 1, omittingEmptySubsequences: false)
+            guard parts.count > 1 else { continue }
+            // Of a long one there is only the beginning. The checksum covers all of it.
+            let isCut = check.item.unicodeScalars.count >= DefinitionScope.itemMax
+            add(String(parts[0]), isCut ? "\(parts[1])… (\(check.checksum))" : String(parts[1]))
+        }
+    }
+
+    private mutating func add(_ name: String, _ text: String) {
+        texts[name] = texts[name].map { "\($0); \(text)" } ?? text
+    }
+}
+
+extension ServerDefinitions.Difference {
+    /// Of `table shop.orders` it is `shop`; empty for what is in no schema.
+    fileprivate var schema: Substring {
+        let kinds = ["table ", "view ", "trigger ", "event ", "procedure ", "function ", "package body ", "package "]
+        guard let kind = kinds.first(where: name.hasPrefix) else { return "" }
+        return name.dropFirst(kind.count).prefix { $0 != "." }
+    }
+
+    /// Passwords are compared by a part of their hashes. With that, somebody could try out guesses, so it is shown to nobody.
+    var isSecret: Bool { name.hasSuffix(": authentication") || name.hasPrefix("server ") }
+
+    private static let shownMax = 200
+
+    /// In words, for people.
+    func description(at id: String) -> String {
+        func shown(_ text: String?) -> String? {
+            let words = text?.split(separator: " ").joined(separator: " ") ?? ""
+            guard !isSecret, !words.isEmpty, words != "{}", words.count <= Self.shownMax, !words.contains("\n") else {
+                return nil
+            }
+            return words.replacing(",", with: ", ").replacing(",  ", with: ", ")
+        }
+        switch (leader, member) {
+        case (nil, _): return "\(name)\(shown(member).map { ": \($0)," } ?? " is") at \(id) only"
+        case (_, nil): return "\(name)\(shown(leader).map { ": \($0)," } ?? " is") missing at \(id)"
+        default:
+            guard let mine = shown(leader), let theirs = shown(member) else { return "\(name) differs at \(id)" }
+            return "\(name): \(theirs) at \(id), and \(mine) at the leader"
+        }
+    }
+}

@@ -1,0 +1,138 @@
+import MariaDBClient
+import Tables
+
+/// A table in which the server keeps definitions. The leader can log again what one holds of an account or another object: in a form that
+/// changes nothing there, and makes every follower equal whatever it has.
+///
+/// Why not `GRANT` and `REVOKE`? A `REVOKE` of what the leader has not fails there, so it is not logged.
+struct SystemTable: Sendable {
+    let name: String
+    /// Gives the object to which a row belongs, as ``ServerDefinitions`` names it.
+    let owner: String
+    let key: [String]
+    let others: [String]
+    /// What followers write into a column where the leader has something else.
+    var replacements: [String: String] = [:]
+
+    static let accountOwner = "IF(Host = '', CONCAT('role ', User), CONCAT('account ', User, '@', Host))"
+    static let serverOwner = "CONCAT('server ', Server_name)"
+    static let routineOwner = "CONCAT(LOWER(type), ' ', db, '.', name)"
+    static let eventOwner = "CONCAT('event ', db, '.', name)"
+
+    /// With the columns that every release has. Later ones have more, which stay as they are.
+    private static let all: [SystemTable] = [
+        SystemTable(name: "global_priv", owner: accountOwner, key: ["Host", "User"], others: ["Priv"]),
+        SystemTable(
+            name: "db", owner: accountOwner, key: ["Host", "Db", "User"],
+            others: [
+                "Select", "Insert", "Update", "Delete", "Create", "Drop", "Grant", "References", "Index", "Alter",
+                "Create_tmp_table", "Lock_tables", "Create_view", "Show_view", "Create_routine", "Alter_routine",
+                "Execute", "Event", "Trigger", "Delete_history",
+            ].map { "\($0)_priv" }),
+        SystemTable(
+            name: "tables_priv", owner: accountOwner, key: ["Host", "Db", "User", "Table_name"],
+            others: ["Grantor", "Timestamp", "Table_priv", "Column_priv"]),
+        SystemTable(
+            name: "columns_priv", owner: accountOwner, key: ["Host", "Db", "User", "Table_name", "Column_name"],
+            others: ["Timestamp", "Column_priv"]),
+        SystemTable(
+            name: "procs_priv", owner: accountOwner, key: ["Host", "Db", "User", "Routine_name", "Routine_type"],
+            others: ["Grantor", "Proc_priv", "Timestamp"]),
+        SystemTable(
+            name: "proxies_priv", owner: accountOwner, key: ["Host", "User", "Proxied_host", "Proxied_user"],
+            others: ["With_grant", "Grantor", "Timestamp"]),
+        SystemTable(
+            name: "roles_mapping", owner: accountOwner, key: ["Host", "User", "Role"], others: ["Admin_option"]),
+        SystemTable(
+            name: "servers", owner: serverOwner, key: ["Server_name"],
+            others: ["Host", "Db", "Username", "Password", "Port", "Socket", "Wrapper", "Owner"]),
+        SystemTable(
+            name: "proc", owner: routineOwner, key: ["db", "name", "type"],
+            others: [
+                "specific_name", "language", "sql_data_access", "is_deterministic", "security_type", "param_list",
+                "returns", "body", "definer", "created", "modified", "sql_mode", "comment", "character_set_client",
+                "collation_connection", "db_collation", "body_utf8", "aggregate",
+            ]),
+        SystemTable(
+            name: "event", owner: eventOwner, key: ["db", "name"],
+            others: [
+                "body", "definer", "execute_at", "interval_value", "interval_field", "created", "modified",
+                "last_executed", "starts", "ends", "status", "on_completion", "sql_mode", "comment", "originator",
+                "time_zone", "character_set_client", "collation_connection", "db_collation", "body_utf8",
+            ], replacements: ["status": "'SLAVESIDE_DISABLED'"]),
+    ]
+
+    static func tables(of object: String) -> [SystemTable] {
+        let kind = object.prefix { $0 != " " }
+        return all.filter { table in
+            switch kind {
+            case "account", "role": table.owner == accountOwner
+            case "server": table.owner == serverOwner
+            case "procedure", "function", "package": table.owner == routineOwner
+            case "event": table.owner == eventOwner
+            default: false
+            }
+        }
+    }
+
+    /// Tell cheaply whether somebody has changed an account, a role or a right.
+    static func accountChecksums(_ session: SQLSession) throws(SQLError) -> [[String?]] {
+        let names = all.filter { $0.owner == accountOwner || $0.owner == serverOwner }.map { "mysql.\($0.name)" }
+        return try session.query("CHECKSUM TABLE \(names.joined(separator: ", "))").rows
+    }
+
+    /// Whether ``log(_:_:)`` can mend it. Other objects are files of the server.
+    static func holds(_ object: String) -> Bool { !tables(of: object).isEmpty }
+
+    /// Run before ``log(_:_:)``.
+    static let initStatements = ["SET SESSION binlog_format = STATEMENT, sql_mode = '', time_zone = '+00:00'"]
+
+    /// Logs again what this server, the leader, holds of these objects.
+    static func log(_ objects: some Sequence<String>, _ session: SQLSession) throws(SQLError) {
+        for object in objects {
+            for table in tables(of: object) { try table.log(object, session) }
+        }
+        // The followers' servers read the tables anew.
+        try session.query("FLUSH PRIVILEGES")
+    }
+
+    /// Others change nothing between the moment when the rows are read and that when they are logged.
+    private func log(_ object: String, _ session: SQLSession) throws(SQLError) {
+        try session.query("LOCK TABLES mysql.\(name) WRITE")
+        do throws(SQLError) {
+            let rows = try session.execute(select, [.string(object)]).rows
+            try session.query(deletion(of: object, except: rows.compactMap { $0[0] }))
+            if !rows.isEmpty { try session.query(insertion(rows.compactMap { $0[1] })) }
+        } catch {
+            if !session.isLost { try session.query("UNLOCK TABLES") }
+            throw error
+        }
+        try session.query("UNLOCK TABLES")
+    }
+
+    private var rowKey: String { "CONCAT_WS(',', \(key.map { "HEX(\($0))" }.joined(separator: ", ")))" }
+
+    /// The key of each row, and the row itself as literals.
+    var select: String {
+        let values = (key + others).map { column in
+            replacements[column].map { "\"\($0)\"" } ?? "COALESCE(CONCAT('X''', HEX(CONCAT(\(column))), ''''), 'NULL')"
+        }
+        let row = "CONCAT_WS(', ', \(values.joined(separator: ", ")))"
+        return "SELECT \(rowKey), \(row) FROM mysql.\(name) WHERE \(owner) = ?"
+    }
+
+    /// Of rows that the leader has not. The server logs it although it finds none, since no index leads it there.
+    func deletion(of object: String, except keys: [String]) -> String {
+        let list = keys.map { "'\($0)'" }.joined(separator: ", ")
+        return "DELETE FROM mysql.\(name) WHERE \(owner) = \(TableRange.literal(object))"
+            + (keys.isEmpty ? "" : " AND \(rowKey) NOT IN (\(list))")
+    }
+
+    func insertion(_ rows: [String]) -> String {
+        let updates = others.filter { replacements[$0] == nil }.map { "\($0) = VALUES(\($0))" }
+        return """
+            INSERT INTO mysql.\(name) (\((key + others).joined(separator: ", "))) VALUES \
+            \(rows.map { "(\($0))" }.joined(separator: ", ")) ON DUPLICATE KEY UPDATE \(updates.joined(separator: ", "))
+            """
+    }
+}

@@ -1,0 +1,80 @@
+import Foundation
+import LabSupport
+import Synchronization
+import Testing
+
+@testable import Backups
+
+@Suite struct BucketKeysTests {
+    /// Gives `body` a credentials file with this text.
+    private func withFile(_ text: String, _ body: (String) throws -> Void) throws {
+        let path = FileManager.default.temporaryDirectory.path + "/wolfscale-credentials-\(UUID().uuidString)"
+        defer { try? FileManager.default.removeItem(atPath: path) }
+        try text.write(toFile: path, atomically: true, encoding: .utf8)
+        try body(path)
+    }
+
+    @Test func comeFromTheEnvironmentOrFromAFile() throws {
+        let text = "[default]\naws_access_key_id = A\naws_secret_access_key=B=\n[other]\naws_access_key_id = C\n"
+        try withFile(text) { path in
+            let keys = try BucketKeys([:], file: path)
+            #expect(try keys.current() == BucketKey(id: "A", secret: "B="))
+            let given = ["AWS_ACCESS_KEY_ID": "D", "AWS_SECRET_ACCESS_KEY": "E", "AWS_SESSION_TOKEN": "F"]
+            #expect(try BucketKeys(given, file: path).current() == BucketKey(id: "D", secret: "E", token: "F"))
+            #expect(throws: BackupError.self) { try BucketKeys(["AWS_PROFILE": "other"], file: path) }
+            #expect(throws: BackupError.self) { try BucketKeys([:], file: path + "-missing") }
+            // Somebody has replaced the key.
+            try "aws_access_key_id = G\naws_secret_access_key = H".write(
+                toFile: path, atomically: true, encoding: .utf8)
+            #expect(try keys.current() == BucketKey(id: "G", secret: "H"))
+        }
+    }
+
+    @Test func comeFromAProgram() throws {
+        let answer = #"{"Version": 1, "AccessKeyId": "A", "SecretAccessKey": "B", "SessionToken": "C"}"#
+        try withFile("credential_process = echo 'a warning' >&2; echo '\(answer)'") { path in
+            let key = try BucketKeys([:], file: path).current()
+            #expect(key == BucketKey(id: "A", secret: "B", token: "C"))
+        }
+        try withFile("credential_process = echo no profile; exit 3") { path in
+            let refusal = #expect(throws: BackupError.self) { try BucketKeys([:], file: path).current() }
+            #expect(refusal?.description.contains("exit code 3: no profile") == true)
+        }
+        try withFile("credential_source = Environment") { path in
+            #expect(throws: BackupError.self) { try BucketKeys([:], file: path) }
+        }
+    }
+
+    /// The server stands for the address at which a cloud tells a machine about itself.
+    @Test func ofTheMachinesRoleAreRenewedBeforeTheyEnd() throws {
+        let lent = Mutex((count: 0, seconds: 3_600.0, works: true))
+        let server = try StubHTTPServer { request in
+            if !lent.withLock(\.works) { return (500, "") }
+            if request.hasPrefix("PUT /latest/api/token") { return (200, "session") }
+            guard request.lowercased().contains("x-aws-ec2-metadata-token: session") else { return (401, "") }
+            let roles = "GET /latest/meta-data/iam/security-credentials/"
+            if request.hasPrefix(roles + " ") { return (200, "backups") }
+            guard request.hasPrefix(roles + "backups ") else { return (404, "") }
+            return lent.withLock {
+                $0.count += 1
+                let end = Date(timeIntervalSinceNow: $0.seconds).ISO8601Format()
+                let key = #""AccessKeyId": "K\#($0.count)", "SecretAccessKey": "S", "Token": "T""#
+                return (200, #"{"Code": "Success", \#(key), "Expiration": "\#(end)"}"#)
+            }
+        }
+        let environment = ["AWS_EC2_METADATA_SERVICE_ENDPOINT": server.address]
+        try withFile("[default]\ncredential_source = Ec2InstanceMetadata\n") { path in
+            let keys = try BucketKeys(environment, file: path)
+            for _ in 0..<2 { #expect(try keys.current() == BucketKey(id: "K1", secret: "S", token: "T")) }
+
+            lent.withLock { $0.seconds = 200 }
+            let brief = try BucketKeys(environment, file: path)
+            #expect(try brief.current().id == "K2")
+            #expect(try brief.current().id == "K3", "it ends soon")
+            lent.withLock { $0.works = false }
+            #expect(try brief.current().id == "K3", "it is good for another three minutes")
+            let refusal = #expect(throws: BackupError.self) { try BucketKeys(environment, file: path).current() }
+            #expect(refusal?.description.contains("answers 500") == true)
+        }
+    }
+}

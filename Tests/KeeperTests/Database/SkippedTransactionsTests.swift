@@ -1,0 +1,88 @@
+import ClusterCore
+import Foundation
+import Logging
+import MariaDBWire
+import NIOCore
+import ReplicatedLog
+import Testing
+
+@testable import Keeper
+
+/// A follower that was told to skip transactions has a gap in its binary log.
+@Suite struct SkippedTransactionsTests {
+    private static func gtid(_ sequence: UInt64) -> GTID { GTID(domain: 0, server: 1, sequence: sequence) }
+
+    private static func withFolder(_ body: (String) throws -> Void) throws {
+        let folder = NSTemporaryDirectory() + "wolfscale-skipped-\(UUID().uuidString)"
+        try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
+        defer { do { try FileManager.default.removeItem(atPath: folder) } catch { Issue.record(error) } }
+        try body(folder)
+    }
+
+    @Test func theFirstTransactionInTheGapIsNamed() throws {
+        try Self.withFolder { folder in
+            let (log, _) = try Log.open(
+                directory: folder, options: Log.Options(), committed: .zero, logger: Logger(label: "skipped")
+            ) { _ in }
+            defer { log.close() }
+            let entries = (1...9).map { Entry.transaction(Self.gtid($0), events: ByteBuffer(string: "x")) }
+            try log.append(try Batch.encode(entries, first: LSN(1), term: Term(1), codec: .none), wakes: false)
+            _ = log.writeHere(bytesMax: .max)
+
+            let (start, end) = (GTIDPosition([Self.gtid(3)]), GTIDPosition([Self.gtid(8)]))
+            func missing(_ held: [UInt64]) throws -> GTID? {
+                try log.firstTransaction(after: start, through: end, missingIn: Set(held.map(Self.gtid)))
+            }
+            #expect(try missing([4, 5, 6, 7, 8]) == nil)
+            #expect(try missing([4, 7, 8]) == Self.gtid(5))
+            #expect(try missing([5, 6, 7, 8]) == Self.gtid(4))
+            #expect(try missing([]) == Self.gtid(4))
+        }
+    }
+
+    /// An event without a checksum, which nobody looks at here.
+    private static func event(_ type: BinlogEventType, at time: UInt32, _ body: ByteBuffer) -> ByteBuffer {
+        var event = ByteBuffer()
+        event.writeInteger(time, endianness: .little)
+        event.writeInteger(type.rawValue)
+        event.writeInteger(UInt32(1), endianness: .little)
+        event.writeInteger(UInt32(BinlogEventHeader.bytes + body.readableBytes), endianness: .little)
+        event.writeInteger(UInt32(0), endianness: .little)
+        event.writeInteger(UInt16(0), endianness: .little)
+        event.writeImmutableBuffer(body)
+        return event
+    }
+
+    private static func write(_ sequences: [UInt64], begun: UInt32, encrypted: Bool = false, to path: String) throws {
+        var file = ByteBuffer(bytes: [0xfe, 0x62, 0x69, 0x6e])
+        file.writeImmutableBuffer(event(.formatDescription, at: begun, ByteBuffer(repeating: 0, count: 57)))
+        if encrypted {
+            file.writeImmutableBuffer(event(.startEncryption, at: begun, ByteBuffer(repeating: 0, count: 17)))
+        }
+        for sequence in sequences {
+            var body = ByteBuffer()
+            body.writeInteger(sequence, endianness: .little)
+            body.writeInteger(UInt32(0), endianness: .little)
+            body.writeInteger(UInt8(0))
+            file.writeImmutableBuffer(event(.gtid, at: begun, body))
+        }
+        try Data(file.readableBytesView).write(to: URL(fileURLWithPath: path))
+    }
+
+    @Test func theBinaryLogSaysWhatItHolds() throws {
+        try Self.withFolder { folder in
+            let (first, second) = (folder + "/binlog.000001", folder + "/binlog.000002")
+            try Self.write([1, 2], begun: 100, to: first)
+            let place = try #require(try BinlogPlace.end(in: folder))
+            #expect(try place.transactions(in: folder) == [])
+            try Self.write([1, 2, 3], begun: 100, to: first)
+            try Self.write([5], begun: 200, to: second)
+            #expect(try place.transactions(in: folder) == [Self.gtid(3), Self.gtid(5)])
+            // After RESET MASTER, nobody knows what it held.
+            try Self.write([1, 2, 3], begun: 300, to: first)
+            #expect(try place.transactions(in: folder) == nil)
+            try Self.write([1, 2, 3], begun: 100, encrypted: true, to: first)
+            #expect(try place.transactions(in: folder) == nil)
+        }
+    }
+}

@@ -1,0 +1,67 @@
+import ClusterCore
+import Foundation
+import Logging
+import NIOCore
+import NIOPosix
+import ReplicatedLog
+import Testing
+
+@testable import NodeRuntime
+
+/// Serving a large transaction that comes in fragments.
+@Suite struct RelayFeedTests {
+    /// Takes everything.
+    private final class Session: RelaySession, @unchecked Sendable {  // used on the node's loop only
+        var received: [String] = []
+        var isWritable: Bool { true }
+        func send(events: ByteBuffer) { received.append(String(buffer: events)) }
+        func flush() {}
+    }
+
+    private static func fragment(_ lsn: UInt64, _ part: FragmentPart) throws -> Batch {
+        let gtid = GTID(domain: 0, server: 1, sequence: 1)
+        let entry = Entry.fragment(part, of: gtid, events: ByteBuffer(string: "\(part)"))
+        return try Batch.encode([entry], first: LSN(lsn), term: Term(1), codec: .none)
+    }
+
+    /// It used to read the first fragment again and again until the last one had come.
+    @Test func unfinishedFragmentsAreNotReadInALoop() async throws {
+        let folder = NSTemporaryDirectory() + "wolfscale-feed-\(UUID().uuidString)"
+        try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
+        defer { do { try FileManager.default.removeItem(atPath: folder) } catch { Issue.record(error) } }
+        var options = Log.Options()
+        options.cacheBytesMax = 0
+        let (log, _) = try Log.open(
+            directory: folder, options: options, committed: .zero, logger: Logger(label: "feed")
+        ) { _ in }
+        defer { log.close() }
+        func write(_ lsn: UInt64, _ part: FragmentPart) throws {
+            try log.append(try Self.fragment(lsn, part), wakes: false)
+            _ = log.writeHere(bytesMax: .max)
+        }
+        try write(1, .first)
+        try write(2, .middle)
+        let threads = NIOThreadPool(numberOfThreads: 1)
+        threads.start()
+        let session = Session()
+        let feed = await NodeLoop.run {
+            let feed = RelayFeed(session: session, log: log, threads: threads, position: GTIDPosition()) {
+                Issue.record($0)
+            }
+            feed.begin(committed: LSN(2))
+            return feed
+        }
+        // Each turn of the only thread would let one more read through.
+        for _ in 0..<100 {
+            try await threads.runIfActive {}
+            await NodeLoop.run {}
+        }
+        #expect(await NodeLoop.run { feed.diskReads } <= 2)
+        #expect(await NodeLoop.run { session.received.isEmpty })
+        try write(3, .last)
+        await NodeLoop.run { feed.advance(committed: LSN(3)) }
+        while await NodeLoop.run({ session.received.count }) < 3 { try await threads.runIfActive {} }
+        #expect(await NodeLoop.run { session.received } == ["first", "middle", "last"])
+        try await threads.shutdownGracefully()
+    }
+}
