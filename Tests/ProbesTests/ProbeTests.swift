@@ -127,19 +127,18 @@ import Testing
     @Test("A stock server misses much of what quorum mode needs; the cluster's options miss nothing")
     func requirements() async throws {
         let stock = try await withSession(SharedServer.schema("probe_requirements")) { session throws(SQLError) in
-            try RequirementCheck.run(.quorum(serverID: 3), session)
+            try RequirementCheck.run(session)
         }
         let missing = Dictionary(uniqueKeysWithValues: stock.filter { !$0.isMet }.map { ($0.variable, $0.remedy) })
         #expect(missing["rpl_semi_sync_master_wait_point"] == "rpl_semi_sync_master_wait_point = AFTER_SYNC")
-        #expect(missing["server_id"] == "server_id = 3")
         #expect(missing["log_bin"] == nil && missing["binlog_format"] == nil)
         try await MariaDBServer.withServer(id: 12) { server in
             let configuration = server.login()
             let all = try await withSession(configuration) { session throws(SQLError) in
-                try RequirementCheck.run(.quorum(serverID: 12), session)
+                try RequirementCheck.run(session)
             }
             #expect(all.filter { !$0.isMet } == [])
-            #expect(all.count == 16)
+            #expect(all.count == 15)
         }
     }
 }
@@ -164,18 +163,6 @@ import Testing
         ])
     func truncation(_ text: String, _ truncates: Bool) throws {
         #expect(try #require(ServerVersion(text)).truncatesUnacknowledgedTail == truncates)
-    }
-
-    @Test("Galera's words and missing variables")
-    func galera() {
-        let found = ["wsrep_mode": "STRICT_REPLICATION,DISALLOW_LOCAL_GTID", "wsrep_on": "ON", "log_bin": "on"]
-        let unmet = RequirementCheck.requirements(.galera, variables: found, version: "10.11.4").filter { !$0.isMet }
-        #expect(
-            unmet.map(\.variable) == [
-                "binlog_format", "log_slave_updates", "binlog_checksum", "binlog_row_image",
-                "log_bin_trust_function_creators", "wsrep_gtid_mode",
-            ])
-        #expect(unmet.allSatisfy { $0.found == nil })
     }
 
     @Test("Disk space of a path")

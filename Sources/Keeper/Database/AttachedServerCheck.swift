@@ -28,7 +28,7 @@ package struct AttachedServerCheck {
             let session = try SQLSession(configuration)
             defer { session.close() }
             // The agent sets server_id itself.
-            return .answered(try RequirementCheck.run(.quorum(serverID: nil), session))
+            return .answered(try RequirementCheck.run(session))
         } catch {
             // Errors from 2000 on are the client library's: nobody is there.
             let isServer = error.errno > 0 && !(2_000..<3_000).contains(error.errno)

@@ -3,21 +3,12 @@ import MariaDBClient
 /// Compares a server's settings with what the agent needs; `wolfscale validate` prints the outcome.
 public enum RequirementCheck {
     /// Asks the server. Blocks: call it from a runner's thread.
-    /// - Returns: all requirements of the profile, met or not, in a fixed order.
-    public static func run(
-        _ profile: RequirementProfile, _ session: SQLSession
-    ) throws(SQLError) -> [Requirement] {
-        let found = try DatabaseProbe.variables(session, profile.settings.map(\.variable))
+    /// - Returns: all requirements, met or not, in a fixed order.
+    public static func run(_ session: SQLSession) throws(SQLError) -> [Requirement] {
+        let variables = try DatabaseProbe.variables(session, RequirementProfile.settings.map(\.variable))
         let version = try session.query("SELECT @@version").scalar ?? ""
-        return requirements(profile, variables: found, version: version)
-    }
-
-    /// The comparison alone.
-    public static func requirements(
-        _ profile: RequirementProfile, variables: [String: String], version: String
-    ) -> [Requirement] {
-        [versionRequirement(profile, version)]
-            + profile.settings.map { setting in
+        return [versionRequirement(version)]
+            + RequirementProfile.settings.map { setting in
                 let found = variables[setting.variable]
                 return Requirement(
                     variable: setting.variable, wanted: setting.wanted, found: found, weight: setting.weight,
@@ -32,28 +23,14 @@ public enum RequirementCheck {
 
     private static func isMet(_ setting: RequirementProfile.Setting, _ found: String?) -> Bool {
         guard let found = found?.uppercased() else { return setting.isOptional }
-        // wsrep_mode is a set of words.
-        if found == setting.wanted || setting.alsoGood.contains(found) { return true }
-        return found.split(separator: ",").contains { $0 == setting.wanted }
+        return found == setting.wanted || setting.alsoGood.contains(found)
     }
 
-    private static func versionRequirement(_ profile: RequirementProfile, _ text: String) -> Requirement {
-        let version = ServerVersion(text)
-        let wanted: String
-        let reason: String
-        let isMet: Bool
-        if profile.needsTruncation {
-            wanted = "10.6.19, 10.11.9, 11.4.3 or later in its series"
-            reason =
-                "after a crash, earlier releases keep writes that never had a majority"
-            isMet = version?.truncatesUnacknowledgedTail ?? false
-        } else {
-            wanted = "10.5 or later"
-            reason = "earlier ones are not tested"
-            isMet = version.map { $0 >= ServerVersion(10, 5, 0) } ?? false
-        }
+    private static func versionRequirement(_ text: String) -> Requirement {
+        let wanted = "10.6.19, 10.11.9, 11.4.3 or later in its series"
         return Requirement(
-            variable: "version", wanted: wanted, found: text, weight: .required, reason: reason,
-            remedy: "install MariaDB \(wanted)", isMet: isMet)
+            variable: "version", wanted: wanted, found: text, weight: .required,
+            reason: "after a crash, earlier releases keep writes that never had a majority",
+            remedy: "install MariaDB \(wanted)", isMet: ServerVersion(text)?.truncatesUnacknowledgedTail ?? false)
     }
 }

@@ -1,12 +1,5 @@
-/// What a server is used for decides what it needs.
-public enum RequirementProfile: Sendable, Hashable {
-    /// A member that may become primary with held commits (`replication.mode = quorum`). `serverID` nil: not looked at.
-    case quorum(serverID: UInt32?)
-    /// A standalone server that feeds, or is fed by, an asynchronous log.
-    case asynchronous(serverID: UInt32)
-    /// A Galera node that feeds a bridge or is fed by one.
-    case galera
-
+/// What a server needs to become a primary whose commits wait for a majority.
+enum RequirementProfile {
     struct Setting {
         let variable: String
         let wanted: String
@@ -18,22 +11,7 @@ public enum RequirementProfile: Sendable, Hashable {
         let reason: String
     }
 
-    var needsTruncation: Bool {
-        switch self {
-        case .quorum: true
-        case .asynchronous, .galera: false
-        }
-    }
-
-    var settings: [Setting] {
-        switch self {
-        case .quorum(let id):
-            Self.binlog + [Self.strictGTID] + (id.map { [Self.serverID($0)] } ?? []) + Self.heldCommits
-                + Self.durability
-        case .asynchronous(let id): Self.binlog + [Self.strictGTID, Self.serverID(id)] + Self.durability
-        case .galera: Self.binlog + Self.wsrep
-        }
-    }
+    static let settings = binlog + [strictGTID] + heldCommits + durability
 
     private static let binlog = [
         Setting(variable: "log_bin", wanted: "ON", reason: "the cluster replicates the binlog"),
@@ -60,10 +38,6 @@ public enum RequirementProfile: Sendable, Hashable {
         variable: "gtid_strict_mode", wanted: "ON",
         reason: "otherwise a transaction could be applied out of order")
 
-    private static func serverID(_ id: UInt32) -> Setting {
-        Setting(variable: "server_id", wanted: String(id), reason: "it must be the member's number in the cluster")
-    }
-
     private static let heldCommits = [
         Setting(
             variable: "rpl_semi_sync_master_wait_point", wanted: "AFTER_SYNC",
@@ -86,15 +60,5 @@ public enum RequirementProfile: Sendable, Hashable {
         Setting(
             variable: "innodb_flush_log_at_trx_commit", wanted: "1",
             reason: "otherwise the tables can lose confirmed transactions in a power failure"),
-    ]
-
-    private static let wsrep = [
-        Setting(variable: "wsrep_on", wanted: "ON", reason: "the node is not part of a Galera cluster"),
-        Setting(
-            variable: "wsrep_gtid_mode", wanted: "ON",
-            reason: "all nodes must give a transaction the same GTID, so that the bridge can change nodes"),
-        Setting(
-            variable: "wsrep_mode", wanted: "DISALLOW_LOCAL_GTID", weight: .advised,
-            reason: "writes to tables outside InnoDB get GTIDs that only one node knows"),
     ]
 }

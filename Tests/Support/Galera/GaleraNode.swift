@@ -61,7 +61,7 @@ public final class GaleraNode: Sendable {
             "wsrep_cluster_name=\(cluster.name)",
             "wsrep_cluster_address=gcomm://" + cluster.nodes.map(\.groupAddress).joined(separator: ","),
             "wsrep_node_name=\(name)", "wsrep_node_address=\(place.host)", "wsrep_node_incoming_address=\(address)",
-            "wsrep_gtid_mode=ON", "wsrep_gtid_domain_id=\(cluster.domain)", "wsrep_mode=DISALLOW_LOCAL_GTID",
+            "wsrep_gtid_mode=ON", "wsrep_gtid_domain_id=\(cluster.domain)",
             "wsrep_slave_threads=2", "wsrep_sst_method=mariabackup", "wsrep_sst_auth=root:",
             "wsrep_sst_receive_address=\(place.host):\(groupPort + 2)",
             "wsrep_provider_options=\"base_port=\(groupPort);ist.recv_addr=\(place.host):\(groupPort + 1);"
