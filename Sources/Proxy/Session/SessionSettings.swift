@@ -29,6 +29,7 @@ struct SessionSettings {
     private static let overriddenBy = [
         "sql_big_selects": "max_join_size", "max_join_size": "sql_big_selects",
         "collation_connection": "character_set_connection", "collation_server": "character_set_server",
+        "character_set_connection": "collation_connection", "character_set_server": "collation_server",
     ]
 
     /// Whether setting the variable to this value again changes nothing.
