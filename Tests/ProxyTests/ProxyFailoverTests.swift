@@ -31,6 +31,33 @@ import Testing
         }
     }
 
+    @Test("A write does not wait for a former leader that is silent")
+    func silentLeader() async throws {
+        try await withServers { server, other in
+            try await server.sql("CREATE OR REPLACE TABLE shop.silent (id INT)")
+            try await other.sql("CREATE OR REPLACE TABLE shop.silent (id INT)")
+            try await ProxyFixture.with(leader: server) { fixture in
+                func connect() -> SQLRunner { SQLRunner(fixture.configuration, deadline: .seconds(180)) }
+                let (holder, writer, late) = (connect(), connect(), connect())
+                defer { for client in [holder, writer, late] { client.close() } }
+                let id = try await holder.query("SELECT CONNECTION_ID(), GET_LOCK('silent', 0)").rows[0][0] ?? ""
+                let write = Task { try await writer.query("INSERT INTO silent VALUES (GET_LOCK('silent', 180))") }
+                try await MariaDBServer.eventually("the write waits") {
+                    try await holder.query(
+                        "SELECT COUNT(*), GET_LOCK('silent', 0) FROM information_schema.PROCESSLIST WHERE STATE = 'User lock'"
+                    ).rows[0][0] != "0"
+                }
+                var view = ProxyFixture.view(leader: other, epoch: 2)
+                view.leader?.followsSilence = true
+                fixture.proxy.update(view)
+                try await late.query("INSERT INTO silent VALUES (1)")
+                // From now on, the former leader would answer. The proxy may have ended that session already.
+                _ = try? await server.sql("KILL \(id)")
+                await #expect(throws: SQLError.self) { try await write.value }
+            }
+        }
+    }
+
     @Test("Without a leader a replica answers SHOW, whatever the session has written")
     func showWithoutALeader() async throws {
         try await withServers { server, other in

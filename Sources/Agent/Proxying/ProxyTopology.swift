@@ -22,6 +22,7 @@ final class ProxyTopology {
     private let proxy: MySQLProxy
     private var key: Key?
     private var epoch: UInt64 = 0
+    private var followsSilence = false
     private var told: ProxyView?
     /// Since when no leader is known.
     private var leaderlessSince: ClusterCore.Instant?
@@ -50,10 +51,13 @@ final class ProxyTopology {
         var view = ProxyView(reason: reason)
         if let now = leader {
             if now != key {
+                followsSilence =
+                    key.flatMap { context.lastHeard[$0.leader] }
+                    .map { Consensus.now.duration(since: $0) > ProxyView.Leader.silence } ?? false
                 key = now
                 epoch += 1
             }
-            view.leader = ProxyView.Leader(address: now.address, epoch: epoch)
+            view.leader = ProxyView.Leader(address: now.address, epoch: epoch, followsSilence: followsSilence)
             view.reason = ""
             leaderlessSince = nil
         } else {

@@ -34,6 +34,7 @@ struct RouteTable {
     private var answers: [String: Answer] = [:]
     private var leader: (number: NodeNumber, term: Term, address: String)?
     private var epoch: UInt64 = 0
+    private var followsSilence = false
     private var distances: [String: Distance] = [:]
     /// Where sessions read now.
     private var reading: Set<NodeNumber> = []
@@ -70,10 +71,14 @@ struct RouteTable {
         if let (primary, address) = primary(fresh), let target = PeerAddress(address) {
             let isSame = leader.map { $0 == (primary.route.number, primary.route.term, address) } ?? false
             if !isSame {
+                followsSilence = answers.values.contains {
+                    $0.route.number == leader?.number && now.duration(since: $0.askedAt) > ProxyView.Leader.silence
+                }
                 leader = (primary.route.number, primary.route.term, address)
                 epoch += 1
             }
-            view.leader = .init(address: .tcp(host: target.host, port: target.port), epoch: epoch)
+            view.leader = .init(
+                address: .tcp(host: target.host, port: target.port), epoch: epoch, followsSilence: followsSilence)
             view.reason = ""
             leaderlessSince = nil
         } else {

@@ -21,8 +21,14 @@ public struct ProxyView: Sendable, Equatable {
         public var address: BackendAddress
         /// Grows with every change of the writable database, a restart of the same one included: sessions of an older epoch move.
         public var epoch: UInt64
+        /// The member that led before does not answer, so sessions do not wait for its database to finish.
+        public var followsSilence: Bool
 
-        public init(address: BackendAddress, epoch: UInt64) {
+        /// Members say something several times in this time.
+        public static let silence = Duration.seconds(1)
+
+        public init(address: BackendAddress, epoch: UInt64, followsSilence: Bool = false) {
+            self.followsSilence = followsSilence
             self.address = address
             self.epoch = epoch
         }

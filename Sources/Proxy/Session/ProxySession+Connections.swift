@@ -174,8 +174,8 @@ extension ProxySession {
     func viewChanged() {
         let offersReplica = replica.map { view.isReplica($0.address) } ?? false
         tell { $0.serversChanged(offersReplica: offersReplica) }
-        guard let leader, let epoch = view.leader?.epoch, leader.epoch != epoch, machine.phase == .ready else { return }
-        eventLoop.scheduleTask(in: Self.grace) { [weak self, weak leader] in
+        guard let leader, let next = view.leader, leader.epoch != next.epoch, machine.phase == .ready else { return }
+        eventLoop.scheduleTask(in: next.followsSilence ? .zero : Self.grace) { [weak self, weak leader] in
             guard let self, let leader, leader === self.leader, machine.needsOldLeader else { return }
             close()
         }

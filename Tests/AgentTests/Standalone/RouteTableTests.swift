@@ -93,6 +93,14 @@ import Testing
         #expect(table.view(now: at(0.5)).leader == .init(address: backend(2), epoch: 3))
     }
 
+    @Test func sessionsDoNotWaitForALeaderThatFellSilent() {
+        var table = RouteTable(.init())
+        hear(&table, answer(1, "primary"), answer(2, "replica"))
+        #expect(table.view(now: at(0.1)).leader?.followsSilence == false)
+        hear(&table, answer(2, "primary", term: 6, at: 1.6))
+        #expect(table.view(now: at(1.7)).leader == .init(address: backend(2), epoch: 2, followsSilence: true))
+    }
+
     @Test func oldAnswersCountNoMore() {
         var table = RouteTable(.init())
         hear(&table, answer(1, "primary"), answer(2, "replica", at: 2))
