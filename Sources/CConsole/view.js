@@ -41,7 +41,7 @@ function showSummary(snapshot) {
 // "Healthy: the cluster can lose 1 host. 3 of 3 members work."
 function clusterSummary({summary, cluster, rates}) {
   const [first, ...rest] = summary.split(/(?<=\.) /);
-  const isSafe = cluster.leader_id && cluster.members.every(isWell);
+  const isSafe = cluster.leader_id && cluster.members.every(member => isWell(member) && !member.condition);
   const level = isSafe ? 'good' : cluster.leader_id ? 'warn' : 'bad';
   // Only what was seen: without clients, nobody knows.
   if (level === 'warn' && rates.commits_per_s > 0) rest.push('Writes go on.');
@@ -55,7 +55,7 @@ const troubleOf = (member, status) => siteOf(member, status)?.trouble;
 function showProblems({status, cluster}) {
   const silent = cluster.members.filter(member => member.state === 'offline');
   const ill = cluster.members.filter(
-    member => !silent.includes(member) && (!isWell(member) || troubleOf(member, status)));
+    member => !silent.includes(member) && (!isWell(member) || member.condition || troubleOf(member, status)));
   const reasons = ill.map(member => member.condition?.reason ?? troubleOf(member, status)).filter(Boolean);
   // The node's own warnings repeat what is wrong with its database, and that there is no leader.
   const noLeader = 'no leader is known';
@@ -63,13 +63,16 @@ function showProblems({status, cluster}) {
   const others = status.warnings.filter(text => !known.some(reason => text.startsWith(reason)));
   const items = [
     cluster.leader_id == null && leaderless(status.warnings.find(text => text.startsWith(noLeader)), status),
-    silent.length > 0 && (status.bridge ? silentSites(silent, cluster) : offline(silent)),
+    silent.length > 0 && (status.bridge ? silentSites(silent, cluster) : silent.map(offline)),
     ill.map(member => problem(member, siteOf(member, status))),
     (status.bridge?.sites ?? []).filter(site => !site.trouble).map(lostNodes),
-    others.map(text => element('li', {}, element('p', {}, withCode(capitalized(text))))),
+    others.map(text => element('li', {}, element('p', {}, withCode(asSentence(text, cluster))))),
   ].flat(2).filter(Boolean);
   show(find('problems'), items.length > 0 && element('ul', {}, items));
 }
+
+// A member's name stays as it is written.
+const asSentence = (text, {members}) => (members.some(({id}) => text.startsWith(id)) ? text : capitalized(text));
 
 function leaderless(warning, status) {
   const reason = warning?.split(': ')[1];
@@ -80,17 +83,13 @@ function leaderless(warning, status) {
       element('code', {}, 'sudo wolfscale recover'), ' on each that is left.'));
 }
 
-function offline(members) {
-  const [one] = members;
-  const isOne = members.length === 1;
-  const silence = isOne && one.last_contact_ms != null
-    ? `has not answered since ${moment(new Date(Date.now() - one.last_contact_ms)).replace('today ', '')}`
-    : isOne ? 'does not answer' : 'do not answer';
+function offline({id, last_contact_ms: contact, condition}) {
+  const silence = contact == null ? 'does not answer'
+    : `has not answered since ${moment(new Date(Date.now() - contact)).replace('today ', '')}`;
+  const cause = condition?.reason.match(/ \(.*\)$/)?.[0] ?? '';
   return element('li', {class: 'bad'},
-    element('p', {}, element('strong', {}, members.map(member => member.id).join(', ')), ` ${silence}.`),
-    element('p', {class: 'hint'}, isOne ? 'If the host is up, run ' : 'On each host that is up, run ',
-      element('code', {}, 'sudo systemctl start wolfscale'),
-      '. If a host is lost, install a new one with the same name.'));
+    element('p', {}, element('strong', {}, id), ` ${silence}${cause}.`),
+    condition?.advice && element('p', {class: 'hint'}, 'You can ', withCode(condition.advice), '.'));
 }
 
 // The agent of a site has no database of its own. Without it, the Galera cluster goes on, but the bridge does not.
@@ -131,7 +130,7 @@ function explanation(state) {
 
 // The agent puts commands between backquotes.
 const withCode = text => text.split('`').map((part, index) =>
-  (index % 2 ? element('code', {}, part.replace(/^wolfscale /, 'sudo $&')) : part));
+  (index % 2 ? element('code', {}, part.replace(/^(wolfscale|systemctl) /, 'sudo $&')) : part));
 
 // MARK: Members
 
@@ -162,12 +161,13 @@ function line(leader, member, rates) {
 
 function card(member, {status, rates, leader, committed, areAllWell}) {
   const site = siteOf(member, status);
-  const canLead = member.state === 'active' && leader && member !== leader
+  const canLead = member.state === 'active' && !member.condition && leader && member !== leader
     && (status.bridge ? site?.state === 'replica' : member.role === 'voter');
   // While one database is not well, the others are needed.
   const canRebuild = !status.bridge && member.role !== 'witness' && leader && member !== leader
     && !['offline', 'rebuilding'].includes(member.state) && (areAllWell || !isWell(member));
-  const level = isWell(member) ? '' : ['offline', 'diverged', 'stalled'].includes(member.state) ? 'bad' : 'warn';
+  const isBad = ['offline', 'diverged', 'stalled'].includes(member.state);
+  const level = isWell(member) && !member.condition ? '' : isBad ? 'bad' : 'warn';
   return element('article', {class: `card ${level}`},
     element('h3', {}, nameOf(member, status),
       member.site && element('span', {class: 'site'}, ` site ${member.site}`)),
@@ -197,7 +197,7 @@ const action = (name, text, member) => element('button', {
 function progress(member, rates, leader, committed) {
   if (member.state === 'offline') return '';
   if (member === leader) {
-    const latency = rates.commit_ms == null ? '' : `, ${duration(rates.commit_ms / 1000)} each`;
+    const latency = rates.commit_ms == null ? '' : `, ${number(rates.commit_ms)} ms each`;
     return `${number(rates.commits_per_s)} commits/s${latency}`;
   }
   if (member.role === 'witness' || member.rebuild || member.applied_lsn == null) return '';
@@ -248,7 +248,7 @@ function showSafety({status, cluster}) {
 }
 
 function backupText(backup) {
-  if (!backup) return 'Backups are off. Set backup.destination on all members.';
+  if (!backup) return 'No member makes backups. To turn them on, set backup.destination on all members.';
   if (backup.failure) return `Failed: ${backup.failure}`;
   if (backup.waiting) return `${backup.member} is making one, and waits for the destination: ${backup.waiting}`;
   if (backup.copying_mb != null) return `${backup.member} is making one, ${bytes(backup.copying_mb * 1048576)} so far`;

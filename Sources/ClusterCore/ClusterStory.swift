@@ -69,11 +69,15 @@ public struct ClusterStory: Sendable, Hashable, Codable {
 
     /// The same for a member that answers.
     ///
-    /// - Parameter trouble: Why it does not do its job, and for how long that has been so.
-    public mutating func look(at member: String, trouble: (text: String, lasts: Duration)?, nowMs: Int64) -> [Line] {
+    /// - Parameters:
+    ///   - trouble: Why it does not do its job, and for how long that has been so.
+    ///   - isGrave: It is told at once, because its repair may be quick.
+    public mutating func look(
+        at member: String, trouble: (text: String, lasts: Duration)?, isGrave: Bool = false, nowMs: Int64
+    ) -> [Line] {
         let last = last(of: [.troubled, .well], about: member)
         if let trouble {
-            guard last?.kind != .troubled, trouble.lasts > Self.silenceMax else { return [] }
+            guard last?.kind != .troubled, isGrave || trouble.lasts > Self.silenceMax else { return [] }
             let begun = max(nowMs - trouble.lasts.wholeMilliseconds, (last?.atMs ?? 0) + 1)
             return add([Line(atMs: begun, kind: .troubled, member: member, text: "\(member): \(trouble.text)")])
         }
@@ -87,7 +91,7 @@ public struct ClusterStory: Sendable, Hashable, Codable {
     }
 
     /// Why writes are taken elsewhere than before, or again.
-    public enum Cause: Sendable { case handover, lostMember, lostDatabase, lostSite }
+    public enum Cause: Sendable { case handover, lostMember, lostDatabase, lostSite, fullDisk }
 
     /// A new leader's database takes writes.
     ///
@@ -102,6 +106,7 @@ public struct ClusterStory: Sendable, Hashable, Codable {
                 switch cause {
                 case .handover: ", because \(previous) handed over"
                 case .lostMember: ", because \(previous) was lost"
+                case .fullDisk: ", because the disk of \(previous) was full"
                 case .lostSite: ", because \(previous) was lost with the majority; its last writes may be missing"
                 case .lostDatabase: ", because \(previous == leader ? "its" : previous + "'s") database was lost"
                 }

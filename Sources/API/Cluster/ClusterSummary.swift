@@ -58,7 +58,12 @@ extension ClusterStatus {
     }
 
     private func clusterAnswer(_ working: Int) -> String {
-        guard leaderID != nil else { return "No leader: the cluster takes no writes." }
+        guard leaderID != nil else {
+            let isAlone = members.count > 2 && members.count { $0.state != .offline } == 1
+            return isAlone
+                ? "No leader: this host reaches no other. If it is cut off, the others go on without it."
+                : "No leader: the cluster takes no writes."
+        }
         let spare = spareHosts
         guard spare >= 0 else { return "Too few voters work: writes may wait." }
         if let full = members.first(where: { $0.condition?.full == true }) {

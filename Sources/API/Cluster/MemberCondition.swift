@@ -11,6 +11,9 @@ public struct MemberCondition: Sendable, Hashable, Codable {
     /// The database works, and has no room for more clients; missing otherwise.
     public var full: Bool?
 
+    /// The reason of an ordinary start begins with this.
+    public static let starting = "the database is starting"
+
     public init(since: String, reason: String, action: String?, advice: String?, full: Bool? = nil) {
         self.full = full
         self.since = since

@@ -58,15 +58,15 @@ enum StatusReport {
             ("node", "\(node.id) (member \(node.number), \(node.role.rawValue)\(site)), version \(status.version)"),
             ("cluster", "\(status.cluster.name) (\(status.cluster.id))"),
             ("raft", raft(status.raft)), ("log", log(status.log)), ("database", database(status.database)),
-            ("lag", lag(status.lag)),
+            ("lag", status.raft.leaderID == nil ? "unknown" : lag(status.lag)),
         ]
         if let catchUp = status.catchUp { rows.append(("catching up", LinksReport.progress(catchUp))) }
         rows += status.links.map { ("link", LinksReport.line($0)) }
         if let tls = status.tls { rows.append(("tls", Self.tls(tls))) }
         if let backup = status.backup { rows.append(("backup", Self.backup(backup))) }
         rows += status.warnings.map { ("warning", $0) }
-        rows += status.orphans.map { ("orphans", "\($0.gtids) (\($0.transactions) transactions, in \($0.sqlFile))") }
-        rows += status.events.prefix(5).map { ("event", "\($0.time) \($0.message)") }
+        rows += status.orphans.map { ("orphans", orphans($0)) }
+        rows += status.events.map { ("event", "\($0.time) \($0.message)") }
         let width = rows.map(\.0.count).max() ?? 0
         return rows.map { "\($0.0.padding(toLength: width, withPad: " ", startingAt: 0))  \($0.1)" }.joined(
             separator: "\n")
@@ -90,6 +90,11 @@ enum StatusReport {
         return parts.joined(separator: ", ")
     }
 
+    private static func orphans(_ orphans: OrphanRecord) -> String {
+        "\(orphans.gtids) (\(orphans.transactions) \(orphans.transactions == 1 ? "transaction" : "transactions"), "
+            + "in \(orphans.sqlFile)): only this host had that. Apply what you need at the leader, then remove the folder"
+    }
+
     private static func backup(_ backup: BackupStatus) -> String {
         var parts: [String] = []
         if let copying = backup.copyingMB {
@@ -108,13 +113,13 @@ enum StatusReport {
 
     private static func tls(_ tls: NodeStatus.TLS) -> String {
         guard tls.enabled else { return "off" }
-        let days = tls.daysLeft.map { ", \($0) days left" } ?? ""
+        let days = tls.daysLeft.map { $0 < 0 ? ", expired" : ", \($0) days left" } ?? ""
         return "certificate of \(tls.certificate ?? "nobody") until \(tls.notAfter ?? "?")\(days)"
     }
 
     private static func lag(_ lag: NodeStatus.Lag) -> String {
         let seconds = lag.seconds.map { ", " + Self.text(seconds: $0) } ?? ""
-        return lag.entries == 0 ? "none" : "\(lag.entries) entries\(seconds)"
+        return lag.entries == 0 ? "none" : "\(lag.entries) \(lag.entries == 1 ? "entry" : "entries")\(seconds)"
     }
 
     private static func text(seconds: Double) -> String {

@@ -105,7 +105,7 @@ extension Node: NodeSpeaker {
         context.lastHeard[peer] = now
         if report.siteTakeover == nil { consensus.knowStandby.remove(peer) } else { consensus.knowStandby.insert(peer) }
         story.heard((report.story ?? []) + (report.troubles ?? []))
-        story.saw(report.database, of: peer, at: now)
+        story.saw(report, of: peer, at: now)
         context.passes.received(report.apiKey, from: peer.rawValue, isLinked: report.apiByLink == true)
         if let renewed = report.renewedKeys { credentials.learn(renewedKeys: renewed) }
         if let pause = report.pause { context.take(pause) }

@@ -28,14 +28,22 @@ extension Node {
             database: served.status,
             lag: .init(entries: raft.committed - applied, seconds: served.lagSeconds), version: AgentVersion.text,
             warnings: warnings,
-            events: Array(context.history.recent.filter { !Self.elections.contains($0.kind) }.records.prefix(5)),
+            events: recentEvents,
             orphans: orphanRecords, links: linkRecords, catchUp: ownCatchUp,
-            tls: credentials.certificates?.status() ?? .off, bridge: site?.bridgeStatus, backup: rota.status,
+            tls: credentials.certificates?.status() ?? .off, bridge: site?.bridgeStatus,
+            backup: rota.status ?? rota.lastKnown,
             verification: served.comparison?.status)
     }
 
     /// What members say of elections. The cluster's story has their outcome, and `/events` has all of it.
     private static let elections: Set<String> = ["role", "leader"]
+
+    /// The last five. Routine does not push the last lines of the cluster's story out.
+    private var recentEvents: [EventRecord] {
+        let all = context.history.recent.filter { !Self.elections.contains($0.kind) }.records
+        let story = all.indices.filter { all[$0].kind == "cluster" }.prefix(3)
+        return all.indices.filter { $0 < 5 || story.contains($0) }.map { all[$0] }
+    }
 
     private var raftState: String {
         let raft = consensus.raft
@@ -206,10 +214,20 @@ extension Node {
         return MemberCondition(
             since: Date(timeIntervalSinceNow: -Double(contactMS ?? 0) / 1_000).formatted(.iso8601),
             reason: "its agent does not answer\(reason)", action: nil,
-            advice: reason.contains("certificate")
-                ? "run `wolfscale cert show` there; /usr/share/doc/wolfscale/docs/secure.md says how it gets a new certificate"
-                : "run `systemctl status wolfscale` there if its host is up; remove the member if the host is lost for good"
-        )
+            advice: adviceOnAbsence(reason))
+    }
+
+    private func adviceOnAbsence(_ reason: String) -> String {
+        if reason.contains("certificate") {
+            let place = reason.contains("this node's certificate") ? "on \(identity.nodeID)" : "there"
+            return
+                "run `wolfscale cert show` \(place); /usr/share/doc/wolfscale/docs/secure.md says how a host gets a new certificate"
+        }
+        if consensus.raft.membership.members.count > 2, context.answeringMembers.count == 1 {
+            return "run `wolfscale status` there; if that shows a leader, check the network of \(identity.nodeID)"
+        }
+        return "run `systemctl status wolfscale` there if its host is up, and check the network; "
+            + "if the host is lost for good, install a new one with the same name"
     }
 
     /// What it means that a member's agent does not answer.
@@ -235,7 +253,7 @@ extension Node {
 extension [Event] {
     /// The newest first.
     var records: [EventRecord] {
-        sorted { $0.time > $1.time }.map { event in
+        reversed().sorted { $0.time > $1.time }.map { event in
             EventRecord(
                 time: event.time.formatted(Date.ISO8601FormatStyle(includingFractionalSeconds: true)),
                 kind: event.kind, message: event.reason, term: event.term, lsn: event.lsn)

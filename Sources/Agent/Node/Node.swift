@@ -184,10 +184,13 @@ extension Node: ConsensusObserver {
         served.noticed(notice)
         let text = notice.text { [consensus] in consensus.raft.membership[$0]?.id ?? "member \($0)" }
         switch notice {
-        case .roleChanged(let from, let to, let term, _):
+        case .roleChanged(let from, let to, let term, let reason):
             context.sendReport()
             logger.notice("\(text)", metadata: ["term": "\(term)"])
             if to == .leader || from == .leader || to == .candidate { context.record("role", text) }
+            if case .quorumLost = reason {
+                context.record("resigned", "no majority answers, so this host leads no more")
+            }
             if from == .leader {
                 context.administration.leadershipLost()
                 leadership.transferEnded(nil)

@@ -126,11 +126,14 @@ extension ServedDatabase {
                 return MemberProblem(
                     reason: "the database cannot follow the log: \(failure)", action: "trying again every second")
             }
-            return MemberProblem(reason: "the database is being compared with the log")
+            return MemberProblem(
+                reason: consensus.raft.leader == nil
+                    ? "the database waits for a leader" : "the database is being compared with the log")
         case .starting:
             return MemberProblem(
-                reason: "the database is starting; after a crash it first recovers its data, which can take long",
-                advice: "see \(configuration.node.dataDirectory)/mariadbd.err")
+                reason: MemberCondition.starting,
+                advice: "follow it in \(configuration.node.dataDirectory)/mariadbd.err; after a crash, it can take long"
+            )
         case .adopted, .promoting, .draining, .stopped:
             return MemberProblem(reason: "the database is \(driver.role.state.name)")
         }

@@ -73,7 +73,7 @@ final class ServedDatabase: Served, Leadable, NodePart {
         saveProgress()
         resignWhenDiskIsFull()
         leaveSlowPromotion()
-        story.lookAtMembers(own: state)
+        story.lookAtMembers()
         driver.isPaused = context.pause.isOn
         if let lsn = consensus.raft.divergedAt {
             driver.handle(.logDiverged(reason: "the cluster went on without this node, from entry \(lsn) on"))

@@ -79,7 +79,8 @@ struct LocalAPI: Sendable {
                     + "authority that signed it")
         case .unreachable:
             CommandFailure(
-                "no agent answers at \(base): is it running? `wolfscale start --config \(file)` starts it; "
+                "no agent answers at \(base): is it running? `systemctl status wolfscale` says why it ended. "
+                    + "`systemctl start wolfscale` or `wolfscale start --config \(file)` starts it; "
                     + "api.bind_address says where it listens")
         case .timedOut: CommandFailure("the agent at \(base) did not answer in time; what was asked may still happen")
         case .lost:

@@ -55,7 +55,7 @@ struct UpgradeStep {
 
     static func whoseTurn(_ plan: UpgradePlan, _ own: String) -> String {
         guard let next = plan.next else {
-            return "All members run the same releases. `wolfscale upgrade plan` says how to begin an upgrade."
+            return "All members run the same releases. There is nothing more to do."
         }
         return UpgradeReport.toDo(next, isNext: true)
     }

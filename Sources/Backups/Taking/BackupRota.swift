@@ -29,6 +29,9 @@ package final class BackupRota: NodePart {
     /// What the member says that makes them.
     package var status: BackupStatus? { own?.report ?? keeper.flatMap { context.recentReport(of: $0)?.backup } }
 
+    /// What can be restored is still true while that member is away.
+    package private(set) var lastKnown: BackupStatus?
+
     /// Those that administrators wait for, at any member.
     var requests: Set<Int64> {
         Set(
@@ -43,6 +46,9 @@ package final class BackupRota: NodePart {
     }
 
     package func runPeriodicTasks() {
+        lastKnown = status ?? lastKnown
+        lastKnown?.copyingMB = nil
+        lastKnown?.waiting = nil
         if let newest = status?.lastCopy, newest != request?.after { request = nil }
         guard consensus.raft.role == .leader else { return chosen = nil }
         var candidates = context.reports.keys.compactMap { number -> BackupAssignment.Candidate? in

@@ -291,7 +291,7 @@ package final class DatabaseDriver {
         watch?.cancel()
         watch = Task { [weak self, process = started.process] in
             await process.waitUntilEnded()
-            if !Task.isCancelled { self?.lost("the server's process ended") }
+            if !Task.isCancelled { self?.lost("the server's process ended; see mariadbd.err") }
         }
         monitor?.stop()
         monitor = DatabaseMonitor(

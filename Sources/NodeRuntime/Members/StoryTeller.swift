@@ -18,6 +18,7 @@ package final class StoryTeller: NodePart {
     /// The era of terms in which it did.
     private var writersEra: UInt64 = 0
     private var troubledSince: [NodeNumber: ClusterCore.Instant] = [:]
+    private var news: [NodeNumber: MemberNews] = [:]
     private var changedAt = Consensus.now
 
     package init(_ context: NodeContext) {
@@ -27,21 +28,37 @@ package final class StoryTeller: NodePart {
         } catch { logger.warning("cannot read the cluster's story", metadata: ["error": "\(error)"]) }
     }
 
-    /// - Parameter database: The state that a member has told of its database.
-    package func saw(_ database: ServingState, of member: NodeNumber, at now: ClusterCore.Instant) {
+    /// Takes in what a member says of itself, this one included.
+    package func saw(_ report: PeerReport, of member: NodeNumber, at now: ClusterCore.Instant) {
+        saw(report.database, of: member, at: now)
+        guard let id = consensus.raft.membership[member]?.id else { return }
+        for (kind, text) in news[member, default: MemberNews()].take(report, of: id) {
+            // The member that makes the backups records its own failures.
+            if kind != .backup || member != identity.number { context.record(kind.rawValue, text) }
+        }
+    }
+
+    private func saw(_ database: ServingState, of member: NodeNumber, at now: ClusterCore.Instant) {
         switch database {
+        // It looks writable, but its commits wait.
+        case .primary where writer?.number == member && isDiskFull(at: member): writer?.end = .fullDisk
         case .primary: (writer, writersEra) = ((member, now, .lostMember), consensus.raft.term.era)
         case .draining where writer?.number != member || writer?.end != .handover: writer = (member, now, .handover)
         default: if writer?.number == member, writer?.end == .lostMember { writer?.end = .lostDatabase }
         }
     }
 
+    private func isDiskFull(at member: NodeNumber) -> Bool {
+        member == identity.number
+            ? consensus.obstacle != nil : context.network.linkState(of: member)?.peerObstacle.isEmpty == false
+    }
+
     /// The leader tells who is gone, and who is back.
-    package func lookAtMembers(own state: ServingState) {
-        // A leader that has stood still has heard of nobody.
-        guard consensus.raft.quorumReachable(Consensus.now) else { return troubledSince = [:] }
+    package func lookAtMembers() {
         let now = Consensus.now
-        saw(state, of: identity.number, at: now)
+        if let own = context.report(of: identity.number) { saw(own, of: identity.number, at: now) }
+        // A leader that has stood still has heard of nobody.
+        guard consensus.raft.quorumReachable(now) else { return troubledSince = [:] }
         let contacts = context.others.compactMap { member in
             context.lastHeard[member.number].map {
                 ClusterStory.Contact(
@@ -56,10 +73,12 @@ package final class StoryTeller: NodePart {
             troubledSince[member.number] = report.condition == nil ? nil : since
             // An ordinary start is no trouble.
             let isStarting =
-                [.starting, .recovering].contains(report.database) && now.duration(since: since) < .seconds(30)
-            if isStarting { continue }
+                [.starting, .recovering].contains(report.database)
+                || report.condition?.reason.hasPrefix(MemberCondition.starting) == true
+            if isStarting, now.duration(since: since) < .seconds(30) { continue }
             let trouble = report.condition.map { (String($0.reason.prefix(300)), now.duration(since: since)) }
-            tell(story.look(at: member.id, trouble: trouble, nowMs: nowMs))
+            let isGrave = [.diverged, .rebuilding].contains(report.database)
+            tell(story.look(at: member.id, trouble: trouble, isGrave: isGrave, nowMs: nowMs))
         }
     }
 
@@ -96,5 +115,31 @@ package final class StoryTeller: NodePart {
             context.record("cluster", line.text, at: Date(timeIntervalSince1970: Double(line.atMs) / 1_000))
         }
         context.history.later { [story] in try $0.save(story, as: Self.key, durably: false) }
+    }
+}
+
+/// Finds the changes in one member's reports that belong in every member's history.
+struct MemberNews {
+    enum Kind: String { case upgrade, backup }
+
+    private var agent: String?
+    private var mariadb: String?
+    private var backupsFail = false
+
+    mutating func take(_ report: PeerReport, of id: String) -> [(kind: Kind, text: String)] {
+        var news: [(Kind, String)] = []
+        func compare(_ name: String, _ known: inout String?, _ now: String?) {
+            guard let now, now != known else { return }
+            if let known { news.append((.upgrade, "\(id) runs \(name) \(now) now, instead of \(known)")) }
+            known = now
+        }
+        compare("WolfScale", &agent, report.software?.agent)
+        compare("MariaDB", &mariadb, report.software?.mariadb)
+        if let backup = report.backup, backupsFail != (backup.failure != nil) {
+            backupsFail.toggle()
+            news.append(
+                (.backup, backup.failure.map { "\(id) cannot make a backup: \($0)" } ?? "\(id) makes backups again"))
+        }
+        return news
     }
 }

@@ -27,7 +27,8 @@ import Testing
         #expect(summary(.active, .active).hasPrefix("Healthy, without automatic failover."))
         #expect(summary(.active, .active, .offline).hasPrefix("Degraded: the cluster cannot lose another host."))
         #expect(summary(.active, .offline, .offline).hasPrefix("Too few voters work: writes may wait."))
-        #expect(summary(.active, .active, .active, leader: nil).hasPrefix("No leader"))
+        #expect(summary(.active, .active, .active, leader: nil).hasPrefix("No leader: the cluster takes no writes."))
+        #expect(summary(.active, .offline, .offline, leader: nil).hasPrefix("No leader: this host reaches no other."))
     }
 
     /// Tried with a diverged member: writes went on after the leader was killed, and after the other follower was.

@@ -47,7 +47,10 @@ import Testing
         let text = StatusReport.render(status)
         #expect(text.contains("node      db1 (member 1, voter, site fra), version 9"))
         #expect(text.contains("raft      follower, term 3, no leader known"))
-        #expect(text.contains("lag       1 entries, 0.3 s"))
+        #expect(text.contains("lag       unknown"))
+        var following = status
+        following.raft.leaderID = "db2"
+        #expect(StatusReport.render(following).contains("lag       1 entry, 0.3 s"))
         #expect(text.contains("warning   look here"))
     }
 
