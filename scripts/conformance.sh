@@ -31,6 +31,8 @@ need_packages mariadb-test mariadb-test-data perl
 # In memory if possible: the tests wait for the disk thousands of times.
 work=$(mktemp -d "$([ -w /dev/shm ] && echo /dev/shm || echo /tmp)/wolfscale-conformance.XXXXXX")
 [ -n "$results" ] || results=$(mktemp -d /tmp/wolfscale-conformance.XXXXXX)
+# Those of an earlier run would be mixed with these.
+rm -rf "$results/direct" "$results/proxied"
 mkdir -p "$results"
 trap 'rm -rf "$work"' EXIT
 trap 'exit 130' INT TERM
