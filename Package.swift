@@ -209,7 +209,7 @@ let package = Package(
         .executableTarget(
             name: "wolfscale-lab",
             dependencies: [
-                "LabSupport", "MariaDBClient", "ClusterCore",
+                "LabSupport", "MariaDBClient", "ClusterCore", "CMariaDB",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
             ],
             path: "Tests/Lab", swiftSettings: strict),

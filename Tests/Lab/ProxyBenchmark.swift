@@ -46,6 +46,14 @@ struct ProxyBenchmark: ParsableCommand {
                 try measure(work, count, leader, follower, haproxy, added)
             }
         }
+        let habits = DriverHabits(cluster: cluster)
+        let (resets, shares) = (try habits.resetMicroseconds(), try habits.sharesOfReads())
+        if json {
+            try printJSON(["reset_and_read_us": resets, "reads_without_autocommit": shares])
+        } else {
+            printLine("a reset and a read, in µs: \(resets.sorted { $0.key < $1.key })")
+            printLine("reads with autocommit = 0, in %: \(shares.sorted { $0.key < $1.key })")
+        }
         if idle > 0 { try measureIdle(follower, leader) }
     }
 
