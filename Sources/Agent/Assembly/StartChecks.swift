@@ -35,7 +35,9 @@ struct StartChecks {
         else { return }
         let address = PeerAddress(host: database.host, port: database.port)
         if case .taken(let reason) = PortProbe.tryBinding(address) {
-            throw AgentError("MariaDB can't listen on \(address): \(reason); stop what uses it, or set database.port")
+            throw AgentError(
+                "MariaDB can't listen on \(address): \(reason); stop what uses it, or correct database.host and database.port"
+            )
         }
     }
 
