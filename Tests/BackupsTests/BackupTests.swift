@@ -191,6 +191,14 @@ import Testing
         }
     }
 
+    @Test func twoCopiesOfOneSecondHaveTwoNames() throws {
+        try withStore { folder in
+            let (catalog, time) = (BackupCatalog(folder), Date(timeIntervalSince1970: 0))
+            try folder.put("copies/\(try catalog.unusedID(at: time))/000001", [1])
+            #expect(try catalog.unusedID(at: time) == "19700101-000001")
+        }
+    }
+
     @Test func theLastBackupIsNotDeletedByMistake() throws {
         try withStore { folder in
             let catalog = BackupCatalog(try SealedStore(folder, secret: nil))

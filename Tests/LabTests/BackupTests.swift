@@ -82,6 +82,40 @@ extension LabTests {
             }
         }
 
+        /// A follower makes the copy, and has all events as `SLAVESIDE_DISABLED`.
+        @Test func aRestoredClusterRunsTheEventsThatRan() throws {
+            let folder = try Lab.makeFolder("backup-events")
+            defer { try? FileManager.default.removeItem(atPath: folder) }
+            try FileManager.default.createDirectory(atPath: folder + "/store", withIntermediateDirectories: true)
+            let settings = LabCluster.patientElections.merging([
+                "backup": ["destination = \"\(folder)/store\"", "log_interval_seconds = 1"]
+            ]) { $1 }
+            try LabTests.withCluster("events-live", nodes: 2, settings: settings) { cluster in
+                let leader = try cluster.leader()
+                let session = try leader.administrator(database: LabNode.schema)
+                for name in ["runs", "rests"] {
+                    try session.query("CREATE EVENT \(name) ON SCHEDULE EVERY 1 DAY DO DO 1")
+                }
+                try cluster.command(leader, ["backup", "now"])
+                try session.query("ALTER EVENT rests DISABLE")
+                let last = try leader.status().log.committedLsn
+                try Lab.eventually("the change is stored") {
+                    try (backup(leader)?["logged_through_lsn"] as? Int ?? 0) >= Int(last)
+                        && FileManager.default.contents(atPath: folder + "/store/events")?
+                            .firstRange(of: Data("shop.rests".utf8)) != nil
+                }
+            }
+            try LabTests.withCluster("events-restored", nodes: 0) { cluster in
+                let node = try cluster.addNode()
+                try cluster.command(node, ["restore", "--from", folder + "/store"])
+                try node.start(.again)
+                let session = try cluster.waitUntilWritable().administrator()
+                try Lab.eventually("only the event runs that ran before") {
+                    try session.query("SELECT name FROM mysql.event WHERE status = 'ENABLED'").rows == [["runs"]]
+                }
+            }
+        }
+
         /// From a follower, while clients go on: the old rows come beside the present ones, and to all members.
         private func bringBackATable(_ cluster: LabCluster, to moment: (gtid: String, rows: Int)) throws {
             let leader = try cluster.leader()

@@ -68,7 +68,7 @@ struct RestoreCommand: AsyncParsableCommand {
             if !isSilent { say("restoring the copy \(point.copy.id) and the log to entry \(point.end)\(moment)") }
             let logger = Logger(label: "wolfscale")
             try Restore(catalog: catalog, configuration: configuration, logger: logger) { if !isSilent { say($0) } }
-                .run(to: point)
+                .run(to: point, runsEvents: !inspect)
         } catch let error as CommandFailure { throw error } catch {
             throw CommandFailure("nothing was restored: \(error)")
         }

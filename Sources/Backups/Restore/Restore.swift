@@ -26,7 +26,8 @@ package struct Restore {
         self.progress = progress
     }
 
-    package func run(to point: RestorePoint) throws {
+    /// - Parameter runsEvents: False for a server that is only looked at.
+    package func run(to point: RestorePoint, runsEvents: Bool = false) throws {
         let paths = ServerPaths(dataDirectory: configuration.node.dataDirectory)
         for path in [paths.data, paths.dataDirectory + "/wal/metadata"]
         where FileManager.default.fileExists(atPath: path) {
@@ -43,6 +44,7 @@ package struct Restore {
             try FileManager.default.createDirectory(atPath: log, withIntermediateDirectories: true)
             try unpack(point.copy, paths)
             try makeLog(point, in: log)
+            if runsEvents { try noteEvents(at: point, in: directory) }
             try FileManager.default.moveItem(atPath: paths.copy, toPath: paths.data)
             guard rename(log, directory.wal) == 0 else { throw BackupError("\(directory.wal) is not empty") }
         } catch {
@@ -55,6 +57,17 @@ package struct Restore {
             throw error
         }
         withExtendedLifetime(directory) {}
+    }
+
+    private func noteEvents(at point: RestorePoint, in directory: DataDirectory) throws {
+        let advice = "Look at SHOW EVENTS afterwards, and run ALTER EVENT … ENABLE for those that should"
+        let disabled: [String]?
+        // The data matters more than this.
+        do { disabled = try catalog.disabledEvents().names(at: point.end, era: point.copy.era) } catch {
+            return logger.warning("cannot read which events ran: \(error). \(advice)")
+        }
+        guard let disabled else { return logger.warning("this backup does not say which events ran. \(advice)") }
+        try DatabaseRecords.begin(in: StateStore.open(in: directory), disabledEvents: disabled)
     }
 
     private func unpack(_ copy: BackupRecord, _ paths: ServerPaths) throws {

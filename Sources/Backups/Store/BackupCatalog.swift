@@ -10,6 +10,7 @@ import NodeRuntime
 ///     copies/ID/record    ``BackupRecord``; a copy without it is not whole
 ///     log/ERA-FIRST-LAST  batches of the log
 ///     stored              ``StoredLogEnd``
+///     events              ``DisabledEvents``
 package struct BackupCatalog: Sendable {
     struct Owner: Codable, Sendable, Equatable {
         var id: String
@@ -69,6 +70,13 @@ package struct BackupCatalog: Sendable {
         try store.list("copies/").filter { $0.hasSuffix("/" + Self.recordName) }.map { name in
             try JSONDecoder().decode(BackupRecord.self, from: Data(try store.get(name)))
         }.sorted { $0.id < $1.id }
+    }
+
+    /// A copy that begins in the second of another one must not write over its parts.
+    func unusedID(at time: Date) throws -> String {
+        var time = time
+        while try !store.list("copies/\(BackupRecord.id(at: time))/").isEmpty { time += 1 }
+        return BackupRecord.id(at: time)
     }
 
     func copy(_ id: String) -> StoredCopy { StoredCopy(store, folder: "copies/\(id)/") }

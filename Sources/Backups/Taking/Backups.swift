@@ -29,6 +29,8 @@ package final class Backups {
     private var newest: String?
     /// The log is stored through here; nil until there is a copy that it could follow.
     private var logged: LSN?
+    /// The events that the store knows as switched off; nil when it must be told again.
+    private var notedEvents: [String]?
     /// Where the copy begins that is being made.
     private var copyingFrom: LSN?
     /// The requests of administrators that the last copy has answered.
@@ -102,7 +104,7 @@ package final class Backups {
         guard rota.isOwnTurn else {
             copying?.cancel()
             trial.stop()
-            (candidate, copyFailure) = (nil, nil)
+            (candidate, copyFailure, notedEvents) = (nil, nil, nil)
             (catalog, newest, logged, status) = (nil, nil, nil, BackupStatus())
             return
         }
@@ -189,6 +191,7 @@ package final class Backups {
         let committed = context.consensus.raft.committed
         // With nothing under way, nothing older can still come from a leader that is heard of.
         let isQuiet = log.last <= committed && context.consensus.raft.leader != nil
+        try await noteEvents(after: end, in: catalog)
         var lastWrite: Date?
         while end < committed {
             let (from, threads) = (end.next, threads)
@@ -229,6 +232,14 @@ package final class Backups {
         if copying == nil { status.failure = copyFailure }
     }
 
+    private func noteEvents(after lsn: LSN, in catalog: BackupCatalog) async throws {
+        let known = driver.isPrimary ? driver.monitor?.disabledEvents : driver.records.disabledEvents
+        guard let known, known != notedEvents else { return }
+        let change = DisabledEvents.Change(era: context.consensus.raft.term.era, after: lsn, names: known)
+        try await BlockingThread.run("backup") { try catalog.note(change) }
+        notedEvents = known
+    }
+
     /// For so long a member may follow a leader that is silent, and their clocks may differ by a second.
     private var silenceMax: Duration {
         .milliseconds(context.configuration.cluster.electionTimeoutMaxMs) + .seconds(1)
@@ -259,7 +270,7 @@ package final class Backups {
             do {
                 let record = try await copy(into: catalog)
                 (failedCopies, answered) = (0, rota.requests)
-                newest = record.id
+                (newest, notedEvents) = (record.id, nil)
                 (status.lastCopy, status.failure, copyFailure) = (record.id, nil, nil)
                 // How far the log reaches from this copy on is looked up.
                 self.catalog = nil
@@ -281,7 +292,7 @@ package final class Backups {
 
     private func copy(into catalog: BackupCatalog) async throws -> BackupRecord {
         let (log, threads, configuration) = (context.consensus.log, threads, context.configuration)
-        let id = BackupRecord.id(at: Date())
+        let id = try await BlockingThread.run("backup") { try catalog.unusedID(at: Date()) }
         let committed = context.consensus.raft.committed
         let (start, term, state) = try await threads.runIfActive {
             let start = try log.start(ofCopyAt: committed)

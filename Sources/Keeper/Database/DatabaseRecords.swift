@@ -19,7 +19,7 @@ package final class DatabaseRecords {
     }
 
     private nonisolated static let markKey = "channel_mark"
-    private static let eventsKey = "disabled_events"
+    private nonisolated static let eventsKey = "disabled_events"
     private static let halfFilledKey = "half_filled_tables"
 
     init(_ store: StateStore, _ history: History, logger: Logger) {
@@ -67,6 +67,11 @@ package final class DatabaseRecords {
     /// The leader's word; this node may lead next.
     package func remember(disabledEvents events: [String]) {
         if events != disabledEvents, save(events, as: Self.eventsKey) { disabledEvents = events }
+    }
+
+    /// For a new cluster whose data is older than it: its first leader enables all other events.
+    package nonisolated static func begin(in store: StateStore, disabledEvents: [String]) throws {
+        try store.save(disabledEvents, as: eventsKey)
     }
 
     @discardableResult
