@@ -51,8 +51,11 @@ struct ProxyBenchmark: ParsableCommand {
         if json {
             try printJSON(["reset_and_read_us": resets, "reads_without_autocommit": shares])
         } else {
-            printLine("a reset and a read, in µs: \(resets.sorted { $0.key < $1.key })")
-            printLine("reads with autocommit = 0, in %: \(shares.sorted { $0.key < $1.key })")
+            func list(_ values: [String: Double], _ unit: String) -> String {
+                values.map { "\($0.key) \(Int($0.value)) \(unit)" }.sorted().joined(separator: ", ")
+            }
+            printLine("a reset and a read: " + list(resets, "µs"))
+            printLine("reads with autocommit = 0: " + list(shares, "%"))
         }
         if idle > 0 { try measureIdle(follower, leader) }
     }
