@@ -16,7 +16,7 @@ export const byteRate = value => `${bytes(value)}/s`;
 export const count = (value, one, many = `${one}s`) => `${number(value)} ${value === 1 ? one : many}`;
 
 export function duration(seconds) {
-  if (seconds < 0.001) return '0 s';
+  if (seconds < 0.00005) return '0 s';
   if (seconds < 1) return `${number(seconds * 1000)} ms`;
   if (seconds < 120) return `${number(seconds)} s`;
   if (seconds < 7200) return `${Math.round(seconds / 60)} min`;

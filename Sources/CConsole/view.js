@@ -8,6 +8,8 @@ import {byteRate, bytes, capitalized, clock, count, duration, moment, number, pr
 
 const find = id => document.getElementById(id);
 const isWell = member => member.state === 'active' || member.state === 'lagging';
+// A member also works with a full disk, or without room for new clients.
+const isFine = member => isWell(member) && !member.condition;
 
 // MARK: The head of the page
 
@@ -41,7 +43,7 @@ function showSummary(snapshot) {
 // "Healthy: the cluster can lose 1 host. 3 of 3 members work."
 function clusterSummary({summary, cluster, rates}) {
   const [first, ...rest] = summary.split(/(?<=\.) /);
-  const isSafe = cluster.leader_id && cluster.members.every(member => isWell(member) && !member.condition);
+  const isSafe = cluster.leader_id && cluster.members.every(isFine);
   const level = isSafe ? 'good' : cluster.leader_id ? 'warn' : 'bad';
   // Only what was seen: without clients, nobody knows.
   if (level === 'warn' && rates.commits_per_s > 0) rest.push('Writes go on.');
@@ -55,7 +57,7 @@ const troubleOf = (member, status) => siteOf(member, status)?.trouble;
 function showProblems({status, cluster}) {
   const silent = cluster.members.filter(member => member.state === 'offline');
   const ill = cluster.members.filter(
-    member => !silent.includes(member) && (!isWell(member) || member.condition || troubleOf(member, status)));
+    member => !silent.includes(member) && (!isFine(member) || troubleOf(member, status)));
   const reasons = ill.map(member => member.condition?.reason ?? troubleOf(member, status)).filter(Boolean);
   // The node's own warnings repeat what is wrong with its database, and that there is no leader.
   const noLeader = 'no leader is known';
@@ -139,7 +141,7 @@ function showMembers({cluster, status, rates}) {
   const others = cluster.members.filter(member => member !== leader);
   others.sort((a, b) => a.site.localeCompare(b.site));
   const context = {
-    status, rates, leader, committed: status.log.committed_lsn, areAllWell: cluster.members.every(isWell),
+    status, rates, leader, committed: status.log.committed_lsn, areAllWell: cluster.members.every(isFine),
   };
   show(find('members'),
     element('h2', {}, 'Members'),
@@ -167,7 +169,7 @@ function card(member, {status, rates, leader, committed, areAllWell}) {
   const canRebuild = !status.bridge && member.role !== 'witness' && leader && member !== leader
     && !['offline', 'rebuilding'].includes(member.state) && (areAllWell || !isWell(member));
   const isBad = ['offline', 'diverged', 'stalled'].includes(member.state);
-  const level = isWell(member) && !member.condition ? '' : isBad ? 'bad' : 'warn';
+  const level = isFine(member) ? '' : isBad ? 'bad' : 'warn';
   return element('article', {class: `card ${level}`},
     element('h3', {}, nameOf(member, status),
       member.site && element('span', {class: 'site'}, ` site ${member.site}`)),
@@ -197,7 +199,7 @@ const action = (name, text, member) => element('button', {
 function progress(member, rates, leader, committed) {
   if (member.state === 'offline') return '';
   if (member === leader) {
-    const latency = rates.commit_ms == null ? '' : `, ${number(rates.commit_ms)} ms each`;
+    const latency = rates.commit_ms == null ? '' : `, ${duration(rates.commit_ms / 1000)} each`;
     return `${number(rates.commits_per_s)} commits/s${latency}`;
   }
   if (member.role === 'witness' || member.rebuild || member.applied_lsn == null) return '';

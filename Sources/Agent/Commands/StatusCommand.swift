@@ -101,8 +101,10 @@ enum StatusReport {
             parts.append("\(backup.member) is copying the data: \(copying) MB so far")
             if let waiting = backup.waiting { parts.append("waiting for the destination: \(waiting)") }
         }
+        if backup.failure != nil { parts.append("failing at \(backup.member); see the warning") }
         if let since = backup.restorableSince, let until = backup.restorableUntil {
-            parts.append("any moment from \(since) until \(until) can be restored")
+            parts.append(
+                "any moment from \(since) until \(until) \(backup.failure == nil ? "can be restored" : "was stored")")
         } else if backup.copyingMB == nil {
             parts.append("none yet; \(backup.member) makes them")
         }

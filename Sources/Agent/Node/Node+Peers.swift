@@ -67,6 +67,7 @@ extension Node: NodeSpeaker {
         report.membership = consensus.replica.membershipLSN
         report.lagSeconds = served.lagSeconds
         report.condition = condition
+        report.orphans = orphanRecords.first?.sqlFile
         report.traffic = ownTraffic
         report.software = MemberSoftware(agent: AgentVersion.text, mode: served.status.mode)
         report.tokens = credentials.apiTokens.fingerprint

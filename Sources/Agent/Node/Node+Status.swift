@@ -55,7 +55,7 @@ extension Node {
     }
 
     /// Until a person has dealt with them, and says so by removing their folder.
-    private var orphanRecords: [OrphanRecord] {
+    var orphanRecords: [OrphanRecord] {
         guard let orphans = served.orphans, FileManager.default.fileExists(atPath: orphans.directory) else { return [] }
         return [
             OrphanRecord(

@@ -79,6 +79,8 @@ package struct PeerReport: Codable, Sendable {
     package var logAgeSeconds: Double?
     /// The lines of the story that older releases cannot read.
     package var troubles: [ClusterStory.Line]?
+    /// The file with transactions that only its database had, until a person has removed it.
+    package var orphans: String?
 
     /// With what every release says.
     package init(applied: LSN, last: LSN, database: ServingState, mayLead: Bool) {

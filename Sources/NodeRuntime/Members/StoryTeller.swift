@@ -120,11 +120,12 @@ package final class StoryTeller: NodePart {
 
 /// Finds the changes in one member's reports that belong in every member's history.
 struct MemberNews {
-    enum Kind: String { case upgrade, backup }
+    enum Kind: String { case upgrade, backup, orphans }
 
     private var agent: String?
     private var mariadb: String?
     private var backupsFail = false
+    private var orphans: String?
 
     mutating func take(_ report: PeerReport, of id: String) -> [(kind: Kind, text: String)] {
         var news: [(Kind, String)] = []
@@ -133,6 +134,11 @@ struct MemberNews {
             if let known { news.append((.upgrade, "\(id) runs \(name) \(now) now, instead of \(known)")) }
             known = now
         }
+        // What the first report has is not new.
+        if agent != nil, let file = report.orphans, file != orphans {
+            news.append((.orphans, "\(id) had transactions that the cluster has not. Look at them there: \(file)"))
+        }
+        orphans = report.orphans
         compare("WolfScale", &agent, report.software?.agent)
         compare("MariaDB", &mariadb, report.software?.mariadb)
         if let backup = report.backup, backupsFail != (backup.failure != nil) {
