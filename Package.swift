@@ -127,18 +127,39 @@ let package = Package(
             swiftSettings: strict),
 
         // Keeps a database, or a Galera site, in its role.
-        .target(name: "Keeper", dependencies: ["NodeRuntime", "CZstd"], swiftSettings: strict),
+        .target(
+            name: "Keeper",
+            dependencies: [
+                "API", "CLinux", "CZstd", "ClusterCore", "MariaDBClient", "MariaDBWire", "NodeRuntime", "Probes",
+                "ReplicatedLog", "Tables", "WANLink",
+            ], swiftSettings: strict),
 
         // What else a node does with its database. They do not import each other.
-        .target(name: "Backups", dependencies: ["Keeper", "CCurl"], swiftSettings: strict),
-        .target(name: "Importer", dependencies: ["Keeper"], swiftSettings: strict),
-        .target(name: "Verification", dependencies: ["Keeper"], swiftSettings: strict),
+        .target(
+            name: "Backups",
+            dependencies: [
+                "API", "CCurl", "ClusterCore", "Cryptography", "Keeper", "MariaDBClient", "NodeRuntime", "Probes",
+                "ReplicatedLog", "Tables", "WANLink",
+            ], swiftSettings: strict),
+        .target(
+            name: "Importer",
+            dependencies: [
+                "API", "ClusterCore", "Cryptography", "Keeper", "MariaDBClient", "NodeRuntime", "Probes",
+                "ReplicatedLog", "Statements", "Tables", "WANLink",
+            ], swiftSettings: strict),
+        .target(
+            name: "Verification",
+            dependencies: [
+                "API", "ClusterCore", "Keeper", "MariaDBClient", "MariaDBWire", "NodeRuntime", "ReplicatedLog",
+                "Statements", "Tables",
+            ], swiftSettings: strict),
 
         // The executable `wolfscale`.
         .executableTarget(
             name: "Agent",
             dependencies: [
-                "Keeper", "Backups", "Importer", "Verification",
+                "API", "Backups", "Channels", "ClusterCore", "Importer", "Keeper", "MariaDBClient", "MariaDBWire",
+                "NodeRuntime", "Probes", "Proxy", "ReplicatedLog", "Verification", "WANLink",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
                 .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
                 .product(name: "UnixSignals", package: "swift-service-lifecycle"),
@@ -154,11 +175,12 @@ let package = Package(
         .testTarget(
             name: "SimulationTests",
             dependencies: [
-                "ReplicatedLog", "ClusterCore", "DiskSimulation", "MariaDBWire", "Proxy", nioCore, nioEmbedded, logging,
+                "ClusterCore", "DiskSimulation", "MariaDBWire", "Proxy", "ReplicatedLog", "Statements", nioCore,
+                nioEmbedded, logging,
             ], swiftSettings: strict),
         .testTarget(
             name: "ReplicatedLogTests",
-            dependencies: ["ReplicatedLog", "ClusterCore", "DiskSimulation", "LabSupport", nioCore],
+            dependencies: ["CChecksum", "ClusterCore", "DiskSimulation", "LabSupport", "ReplicatedLog", nioCore],
             swiftSettings: strict),
         .testTarget(
             name: "MariaDBWireTests",
@@ -167,8 +189,8 @@ let package = Package(
         .testTarget(
             name: "WANLinkTests",
             dependencies: [
-                "Channels", "WANLink", "ClusterCore", "LabSupport", nioCore, nioPosix, nioEmbedded, nioSSL,
-                "Cryptography",
+                "CZstd", "Channels", "ClusterCore", "Cryptography", "LabSupport", "WANLink", nioCore, nioPosix,
+                nioEmbedded, nioSSL,
             ],
             swiftSettings: strict),
         .testTarget(name: "CryptographyTests", dependencies: ["Cryptography"], swiftSettings: strict),
@@ -193,12 +215,30 @@ let package = Package(
             name: "ProbesTests", dependencies: ["Probes", "ClusterCore", "MariaDBClient", "LabSupport"],
             swiftSettings: strict),
         .testTarget(name: "TablesTests", dependencies: ["Tables"], swiftSettings: waiting),
-        .testTarget(name: "NodeRuntimeTests", dependencies: ["NodeRuntime"], swiftSettings: waiting),
-        .testTarget(name: "KeeperTests", dependencies: ["Keeper", "LabSupport"], swiftSettings: waiting),
-        .testTarget(name: "BackupsTests", dependencies: ["Backups", "LabSupport"], swiftSettings: waiting),
-        .testTarget(name: "ImporterTests", dependencies: ["Importer"], swiftSettings: waiting),
-        .testTarget(name: "VerificationTests", dependencies: ["Verification"], swiftSettings: waiting),
-        .testTarget(name: "AgentTests", dependencies: ["Agent", "LabSupport"], swiftSettings: waiting),
+        .testTarget(
+            name: "NodeRuntimeTests",
+            dependencies: ["API", "ClusterCore", "MariaDBWire", "NodeRuntime", "ReplicatedLog", "WANLink"],
+            swiftSettings: waiting),
+        .testTarget(
+            name: "KeeperTests",
+            dependencies: [
+                "API", "ClusterCore", "Keeper", "LabSupport", "MariaDBWire", "NodeRuntime", "Probes", "ReplicatedLog",
+                "Tables",
+            ], swiftSettings: waiting),
+        .testTarget(
+            name: "BackupsTests",
+            dependencies: ["Backups", "ClusterCore", "Keeper", "LabSupport", "NodeRuntime", "ReplicatedLog"],
+            swiftSettings: waiting),
+        .testTarget(
+            name: "ImporterTests", dependencies: ["ClusterCore", "Importer", "Keeper", "Tables"], swiftSettings: waiting
+        ),
+        .testTarget(name: "VerificationTests", dependencies: ["Tables", "Verification"], swiftSettings: waiting),
+        .testTarget(
+            name: "AgentTests",
+            dependencies: [
+                "API", "Agent", "Backups", "ClusterCore", "Importer", "Keeper", "LabSupport", "MariaDBClient",
+                "MariaDBWire", "NodeRuntime", "Probes", "Proxy", "ReplicatedLog", "Tables", "Verification", "WANLink",
+            ], swiftSettings: waiting),
         .testTarget(
             name: "LabTests", dependencies: ["LabSupport", "MariaDBClient", "ClusterCore"],
             exclude: ["Clients", "Corpus/statements.sql"], swiftSettings: waiting),

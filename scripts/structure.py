@@ -47,20 +47,20 @@ def circles(module):
 
 
 def stray_imports():
-    """They compile whenever the other module happens to be built first."""
+    """SwiftPM builds a module again only for a change in one that it names. With another, the program crashes after a quick build."""
     package = json.loads(subprocess.check_output(["swift", "package", "--package-path", ROOT, "dump-package"]))
-    direct = {t["name"]: [d["byName"][0] for d in t["dependencies"] if "byName" in d] for t in package["targets"]}
-
-    def below(module):
-        return {name for other in direct[module] for name in below(other) | {other}}
-
-    return [
-        f"{path.relative_to(ROOT)} imports {name}, which is not below {module} in Package.swift"
-        for module in direct
-        for path in sorted((ROOT / "Sources" / module).rglob("*.swift"))
-        for name in re.findall(r"(?m)^import (\w+)", path.read_text())
-        if name in direct and name not in below(module)
-    ]
+    targets = {target["name"]: target for target in package["targets"]}
+    lines = []
+    for module, target in targets.items():
+        named = [other["byName"][0] for other in target["dependencies"] if "byName" in other]
+        folder = target.get("path") or ("Tests/" if target["type"] == "test" else "Sources/") + module
+        lines += [
+            f"{path.relative_to(ROOT)} imports {name}, which Package.swift does not name for {module}"
+            for path in sorted((ROOT / folder).rglob("*.swift"))
+            for name in re.findall(r"(?m)^(?:@\w+ )?import (\w+)", path.read_text())
+            if name in targets and name not in named
+        ]
+    return lines
 
 
 if __name__ == "__main__":
