@@ -78,11 +78,13 @@ class Bucket(http.server.BaseHTTPRequestHandler):
 
     def list(self, query):
         names = sorted(urllib.parse.unquote(name) for name in os.listdir(FOLDER))
-        names = [n for n in names if n.startswith(query.get("prefix", "")) and n > query.get("start-after", "")]
+        after = query.get("start-after") or bytes.fromhex(query.get("continuation-token", "a+b")[3:]).decode()
+        names = [n for n in names if n.startswith(query.get("prefix", "")) and n > after]
         keys = "".join(f"<Contents><Key>{xml.sax.saxutils.escape(n)}</Key><Size>1</Size></Contents>" for n in names[:PAGE])
         truncated = "true" if len(names) > PAGE else "false"
         # libcurl 8.14 signs a token with this sign wrongly.
-        more = "<NextContinuationToken>a+b</NextContinuationToken>" if truncated == "true" else ""
+        token = "a+b" + names[PAGE - 1].encode().hex() if truncated == "true" else ""
+        more = token and f"<NextContinuationToken>{token}</NextContinuationToken>"
         self.answer(
             200, f"<ListBucketResult><IsTruncated>{truncated}</IsTruncated>{more}{keys}</ListBucketResult>".encode())
 
