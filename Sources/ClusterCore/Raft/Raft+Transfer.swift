@@ -2,6 +2,8 @@
 /// campaign at once.
 extension Raft {
     mutating func startTransfer(to wanted: NodeNumber?, _ now: Instant, _ effects: inout RaftEffects) {
+        // A caretaker may have begun by itself what it is asked for now. The end of that transfer answers both.
+        if let target = transferTarget, wanted == nil || wanted == target { return }
         switch transferTarget(wanted, now) {
         case .failure(let obstacle): effects.note(.transferAborted(to: wanted, obstacle))
         case .success(let target):

@@ -91,7 +91,9 @@ struct TransferTests {
         cluster.holdDisk(of: 2, true)
         do { try cluster.propose(at: 1) } catch { Issue.record(error) }
         #expect(refusal(nil, at: 1) == .transferStarted(to: node(2)))
-        #expect(refusal(2, at: 1) == .transferAborted(to: node(2), .alreadyTransferring(to: node(2))))
+        #expect(refusal(3, at: 1) == .transferAborted(to: node(3), .alreadyTransferring(to: node(2))))
+        // To ask for what is under way is no failure.
+        #expect(refusal(2, at: 1) == nil && refusal(nil, at: 1) == nil)
     }
 
     @Test("A request of another term, or not from the leader, is ignored")
