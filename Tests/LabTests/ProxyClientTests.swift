@@ -56,13 +56,12 @@ extension LabTests {
         private func requireNoTraceOfTheProxy(_ session: SQLSession) throws {
             #expect(try session.query("SHOW WARNINGS").rows.isEmpty)
             // The same value a second time takes back what came in between.
-            for name in [
-                "character_set_server = latin1", "collation_server = utf8mb4_bin", "character_set_server = latin1",
-            ] {
-                try session.query("SET \(name)")
+            let charset = "character_set_connection = utf8mb4"
+            for setting in [charset, "collation_connection = latin1_bin", charset] {
+                try session.query("SET \(setting)")
                 try session.query("SELECT 1")
             }
-            #expect(try session.query("SELECT @@collation_server").scalar == "latin1_swedish_ci")
+            #expect(try session.query("SELECT 'a' = 'A'").scalar == "1")
             for setting in ["max_join_size = 2", "sql_big_selects = 1", "max_join_size = 2"] {
                 try session.query("SET \(setting)")
                 try session.query("SELECT 1")

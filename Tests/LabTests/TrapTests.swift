@@ -1,3 +1,4 @@
+import ClusterCore
 import Foundation
 import Glibc
 import LabSupport
@@ -304,7 +305,14 @@ extension LabTests {
                 print("the server refused to start: \(cluster.tail(leader, lines: .max).contains("refuses to start"))")
                 let text = try String(contentsOfFile: #require(export["sql_file"] as? String), encoding: .utf8)
                 #expect(text.contains("unconfirmed") && !text.contains("CREATE TABLE") && !text.contains("INSERT"))
-                #expect(export["transactions"] as? Int == 1)
+                // A write of the agent's own may have waited, too. None may be one that the cluster has.
+                let state = try cluster.leader().administrator().query("SELECT @@gtid_binlog_state").scalar ?? ""
+                let kept = state.split(separator: ",").compactMap { GTID($0) }
+                for name in try #require(export["gtids"] as? String).split(separator: ",") {
+                    let gtid = try #require(GTID(name))
+                    let last = try #require(kept.first { $0.server == gtid.server })
+                    #expect(gtid.sequence > last.sequence, "the cluster has \(state), and this was exported:\n\(text)")
+                }
             }
         }
 
