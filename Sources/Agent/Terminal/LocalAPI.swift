@@ -79,7 +79,7 @@ struct LocalAPI: Sendable {
                     + "authority that signed it")
         case .unreachable:
             CommandFailure(
-                "no agent answers at \(base): is it running? `systemctl status wolfscale` says why it ended. "
+                "no agent answers at \(base): is it running? Look at `systemctl status wolfscale`. "
                     + "`systemctl start wolfscale` or `wolfscale start --config \(file)` starts it; "
                     + "api.bind_address says where it listens")
         case .timedOut: CommandFailure("the agent at \(base) did not answer in time; what was asked may still happen")

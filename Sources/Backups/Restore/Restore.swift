@@ -60,13 +60,18 @@ package struct Restore {
     }
 
     private func noteEvents(at point: RestorePoint, in directory: DataDirectory) throws {
-        let advice = "Look at SHOW EVENTS afterwards, and run ALTER EVENT … ENABLE for those that should"
+        let advice =
+            "After the start, list them with SHOW EVENTS, and switch on each that should run: ALTER EVENT … ENABLE"
         let disabled: [String]?
         // The data matters more than this.
         do { disabled = try catalog.disabledEvents().names(at: point.end, era: point.copy.era) } catch {
-            return logger.warning("cannot read which events ran: \(error). \(advice)")
+            return logger.warning(
+                "scheduled events may stay off, because their list cannot be read: \(error). \(advice)")
         }
-        guard let disabled else { return logger.warning("this backup does not say which events ran. \(advice)") }
+        guard let disabled else {
+            return logger.warning(
+                "scheduled events may stay off, because this backup does not say which ones ran. \(advice)")
+        }
         try DatabaseRecords.begin(in: StateStore.open(in: directory), disabledEvents: disabled)
     }
 

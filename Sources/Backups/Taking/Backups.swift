@@ -340,7 +340,7 @@ package final class Backups {
                 // The next copy begins with the same.
                 do { try catalog.removeOld(keep: configuration.backup.keep, current: id) } catch {
                     logger.warning(
-                        "the new backup is good, but old ones cannot be deleted. Check that the agent may delete at backup.destination; the next copy needs that",
+                        "the new backup is good, but old ones cannot be deleted. Let the agent delete at backup.destination, or the next backup fails",
                         metadata: ["error": "\(error)"])
                 }
             }

@@ -245,7 +245,8 @@ package final class SiteReload: NodePart {
         own.galera = galera
         switch await context.askLeader(.readdress(own)) {
         case .success(.done): break
-        case .success(.refused(let reason)): throw AgentError("the leader refuses: \(reason)")
+        case .success(.refused(let reason)):
+            throw AgentError("the leading agent refuses to record this site's Galera cluster: \(reason)")
         case .success(.tryLater(let reason)): return reason
         case .success: return "the leader has changed"
         case .failure(let error): return "\(error)"
