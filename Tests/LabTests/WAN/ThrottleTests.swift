@@ -39,17 +39,12 @@ extension LabTests {
                 try Lab.eventually("status says who is waited for") {
                     try throttling(leader).contains { $0.contains(slow.id) && $0.contains("max_apply_lag_mb") }
                 }
-                // What came through before the gate closed, or was on its way then; from now on nothing does.
+                // The writer's last commit may be in the log and still wait for its quorum. No other one follows it.
                 let count = { try leader.client().query("SELECT COUNT(*) FROM t").scalar.flatMap { Int($0) } ?? 0 }
-                var held = try count()
-                try Lab.eventually("no commit is on its way", every: .seconds(5)) {
-                    let before = held
-                    held = try count()
-                    return held == before
-                }
-                #expect(held < rows)
+                let (logged, held) = (try leader.status().log.lastLsn, try count())
                 #expect(isWritten.wait(timeout: .now() + 3) == .timedOut)
-                #expect(try count() == held, "no commit goes through while it waits")
+                #expect(try leader.status().log.lastLsn == logged, "nothing enters the log while it waits")
+                #expect(try count() <= min(held + 1, rows - 1), "no commit goes through while it waits")
                 #expect(try leader.status().raft.state == "leader", "waiting is no failure")
 
                 try lock.query("UNLOCK TABLES")
