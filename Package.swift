@@ -21,7 +21,7 @@ let waiting = strict + [.unsafeFlags(["-Onone"], .when(configuration: .release))
 let nioCore: Target.Dependency = .product(name: "NIOCore", package: "swift-nio")
 let nioPosix: Target.Dependency = .product(name: "NIOPosix", package: "swift-nio")
 let nioEmbedded: Target.Dependency = .product(name: "NIOEmbedded", package: "swift-nio")
-let nioTLS: Target.Dependency = .product(name: "NIOTLS", package: "swift-nio")
+/// For tests only: another implementation of TLS to talk to.
 let nioSSL: Target.Dependency = .product(name: "NIOSSL", package: "swift-nio-ssl")
 let logging: Target.Dependency = .product(name: "Logging", package: "swift-log")
 let deques: Target.Dependency = .product(name: "DequeModule", package: "swift-collections")
@@ -51,7 +51,7 @@ let package = Package(
         .systemLibrary(name: "CMariaDB", pkgConfig: "libmariadb", providers: [.apt(["libmariadb-dev"])]),
         .systemLibrary(name: "CSQLite", pkgConfig: "sqlite3", providers: [.apt(["libsqlite3-dev"])]),
         .systemLibrary(name: "CCurl", pkgConfig: "libcurl", providers: [.apt(["libcurl4-openssl-dev"])]),
-        .systemLibrary(name: "COpenSSL", pkgConfig: "libcrypto", providers: [.apt(["libssl-dev"])]),
+        .systemLibrary(name: "COpenSSL", pkgConfig: "openssl", providers: [.apt(["libssl-dev"])]),
         .target(name: "CChecksum"),
         .target(name: "CLinux"),
         // The web console's files, which console.c puts into the program.
@@ -65,8 +65,9 @@ let package = Package(
         // Decisions: pure values, without I/O and without a clock.
         .target(name: "ClusterCore", dependencies: [deques], exclude: ["Raft/README.md"], swiftSettings: strict),
 
-        // Digests, encryption and certificates, by Debian's OpenSSL. SwiftNIO brings a TLS library of its own.
+        // Digests, encryption, certificates and TLS, by Debian's OpenSSL.
         .target(name: "Cryptography", dependencies: ["COpenSSL"], swiftSettings: strict),
+        .target(name: "TLS", dependencies: ["COpenSSL", "Cryptography", nioCore], swiftSettings: strict),
 
         .target(name: "Channels", dependencies: [nioCore, logging], swiftSettings: strict),
 
@@ -86,7 +87,7 @@ let package = Package(
         .target(
             name: "WANLink",
             dependencies: [
-                "Channels", "ClusterCore", "CChecksum", "CLZ4", "CZstd", nioCore, nioPosix, nioTLS, nioSSL,
+                "Channels", "ClusterCore", "CChecksum", "CLZ4", "CZstd", nioCore, nioPosix, "TLS",
                 "Cryptography", logging,
             ],
             swiftSettings: strict),
@@ -101,7 +102,7 @@ let package = Package(
             name: "Proxy",
             dependencies: [
                 "Channels", "ClusterCore", "CZlib", "MariaDBWire", "Probes", "Statements", logging, nioCore, nioPosix,
-                nioTLS, nioSSL, "Cryptography",
+                "TLS", "Cryptography",
                 .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
             ],
             swiftSettings: strict),
@@ -110,7 +111,7 @@ let package = Package(
             dependencies: [
                 "CConsole", "CLinux", "Channels", "ClusterCore", "MariaDBClient", "Probes", "Statements", logging,
                 nioCore,
-                nioPosix, nioTLS, nioSSL, "Cryptography",
+                nioPosix, "TLS", "Cryptography",
                 .product(name: "Hummingbird", package: "hummingbird"),
                 .product(name: "NIOHTTP1", package: "swift-nio"),
             ],
@@ -121,7 +122,7 @@ let package = Package(
             name: "NodeRuntime",
             dependencies: [
                 "API", "CLinux", "CSQLite", "ClusterCore", "MariaDBClient", "MariaDBWire", "Probes", "Proxy",
-                "ReplicatedLog", "Statements", "Tables", "WANLink", deques, logging, nioCore, nioPosix, nioSSL,
+                "ReplicatedLog", "Statements", "Tables", "WANLink", deques, logging, nioCore, nioPosix,
                 .product(name: "TOMLKit", package: "TOMLKit"),
             ],
             swiftSettings: strict),
@@ -158,7 +159,7 @@ let package = Package(
         .executableTarget(
             name: "Agent",
             dependencies: [
-                "API", "Backups", "Channels", "ClusterCore", "Importer", "Keeper", "MariaDBClient", "MariaDBWire",
+                "API", "Backups", "Channels", "ClusterCore", "Cryptography", "Importer", "Keeper", "MariaDBClient", "MariaDBWire",
                 "NodeRuntime", "Probes", "Proxy", "ReplicatedLog", "Verification", "WANLink",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
                 .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
@@ -199,7 +200,7 @@ let package = Package(
             name: "ProxyTests",
             dependencies: [
                 "Proxy", "ClusterCore", "MariaDBClient", "MariaDBWire", "Statements", "LabSupport", nioCore, nioPosix,
-                nioEmbedded, nioSSL,
+                nioEmbedded,
             ],
             swiftSettings: strict),
         .testTarget(

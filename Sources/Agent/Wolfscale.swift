@@ -1,4 +1,5 @@
 import ArgumentParser
+import Cryptography
 import NodeRuntime
 
 @main
@@ -13,4 +14,9 @@ struct Wolfscale: AsyncParsableCommand {
             CertCommand.self,
             TokenCommand.self, ProxyCommand.self,
         ])
+
+    static func main() async {
+        OpenSSL.start()
+        await main(nil)
+    }
 }

@@ -4,6 +4,7 @@
 #include <openssl/evp.h>
 #include <openssl/hmac.h>
 #include <openssl/pem.h>
+#include <openssl/ssl.h>
 #include <openssl/x509.h>
 #include <openssl/x509v3.h>
 
@@ -70,4 +71,30 @@ static inline const ASN1_STRING *wolfscale_name(const GENERAL_NAMES *names, int 
     case GEN_IPADD: return name->d.iPAddress;
     default: return NULL;
     }
+}
+
+/// What all connections have in common, for TLS `version` and later.
+static inline int wolfscale_configure_tls(SSL_CTX *context, int version) {
+    SSL_CTX_set_options(context, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_COMPRESSION | SSL_OP_CIPHER_SERVER_PREFERENCE);
+    // Some databases do not say that they would renegotiate safely. We never do it.
+    SSL_CTX_set_options(context, SSL_OP_LEGACY_SERVER_CONNECT);
+    // An idle connection holds no buffers, and shows only the certificates that it was given.
+    SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN);
+    // No session is resumed, so each connection's certificate is checked against what is trusted now.
+    SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
+    SSL_CTX_set_options(context, SSL_OP_NO_TICKET);
+    return SSL_CTX_set_num_tickets(context, 0) && SSL_CTX_set_min_proto_version(context, version);
+}
+
+static inline int wolfscale_add_to_chain(SSL_CTX *context, X509 *certificate) {
+    return (int)SSL_CTX_add1_chain_cert(context, certificate);
+}
+
+static inline int wolfscale_set_server_name(SSL *ssl, const char *name) {
+    return (int)SSL_set_tlsext_host_name(ssl, name);
+}
+
+/// The certificates that the other side has shown, its own first; NULL after the last.
+static inline X509 *wolfscale_shown_certificate(X509_STORE_CTX *check, int index) {
+    return sk_X509_value(X509_STORE_CTX_get0_untrusted(check), index);
 }

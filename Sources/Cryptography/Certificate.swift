@@ -1,12 +1,17 @@
 import COpenSSL
 import Foundation
 
+public enum OpenSSL {
+    /// Keeps it from freeing its tables at `exit`, while other threads may use them. Call this before any other use of it.
+    public static func start() { OPENSSL_init_ssl(UInt64(OPENSSL_INIT_NO_ATEXIT), nil) }
+}
+
 /// What OpenSSL cannot read or make.
 public struct CertificateFailure: Error, CustomStringConvertible {
     public var description: String
 
     /// - Parameter what: in a few words. OpenSSL's own reason is added.
-    init(_ what: String) {
+    package init(_ what: String) {
         var text = [CChar](repeating: 0, count: 256)
         let code = ERR_get_error()
         ERR_clear_error()
@@ -41,7 +46,7 @@ public struct Certificate: Sendable, Hashable {
     }
 
     /// Reads what it says. `x509` stays the caller's.
-    init(_ x509: OpaquePointer) {
+    package init(_ x509: OpaquePointer) {
         der = encode { i2d_X509(x509, $0) }
         subject = DistinguishedName.text(X509_get_subject_name(x509))
         issuer = DistinguishedName.text(X509_get_issuer_name(x509))
@@ -101,7 +106,7 @@ public struct Certificate: Sendable, Hashable {
     }
 
     /// Gives `body` the certificate as OpenSSL knows it.
-    func use<Result>(_ body: (OpaquePointer?) -> Result) -> Result {
+    package func use<Result>(_ body: (OpaquePointer?) -> Result) -> Result {
         let x509 = Self.parse(der)
         defer { X509_free(x509) }
         return body(x509)

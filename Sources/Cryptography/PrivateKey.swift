@@ -58,7 +58,7 @@ public struct PrivateKey: Sendable {
     private static func parse(_ pem: String) -> OpaquePointer? { TextBuffer.read(pem) { wolfscale_read_key($0) } }
 
     /// Gives `body` the key as OpenSSL knows it.
-    func use<Result>(_ body: (OpaquePointer?) -> Result) -> Result {
+    package func use<Result>(_ body: (OpaquePointer?) -> Result) -> Result {
         let key = Self.parse(pem)
         defer { EVP_PKEY_free(key) }
         return body(key)

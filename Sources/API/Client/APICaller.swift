@@ -2,8 +2,8 @@ import Foundation
 import NIOCore
 import NIOHTTP1
 import NIOPosix
-import NIOSSL
 import Synchronization
+import TLS
 
 /// Calls an agent's API: for commands, for standalone proxies, and for members that pass a request on. It keeps connections for the next
 /// call, and never sends anything twice.
@@ -133,11 +133,11 @@ public final class APICaller: Sendable {
         }
     }
 
-    private static func setup(_ tls: NIOSSLContext? = nil, name: String? = nil) -> Setup {
+    private static func setup(_ tls: TLSContext? = nil, name: String? = nil) -> Setup {
         { channel in
             channel.eventLoop.makeCompletedFuture {
                 let pipeline = channel.pipeline.syncOperations
-                if let tls { try pipeline.addHandler(NIOSSLClientHandler(context: tls, serverHostname: name)) }
+                if let tls { try pipeline.addHandler(TLSHandler(dialling: name, with: tls)) }
                 try pipeline.addHTTPClientHandlers()
                 try pipeline.addHandler(ExchangeHandler(awaitsTLS: tls != nil))
             }

@@ -1,7 +1,7 @@
 import NIOCore
 import NIOHTTP1
-import NIOTLS
 import Synchronization
+import TLS
 
 /// One connection of an ``APICaller``: a request and its answer, one after the other. Confined to the channel's event loop.
 final class ExchangeHandler: ChannelInboundHandler {
@@ -83,7 +83,7 @@ final class ExchangeHandler: ChannelInboundHandler {
     }
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
-        if case .handshakeCompleted? = event as? TLSUserEvent { awaitsTLS = false }
+        if event is TLSHandler.Established { awaitsTLS = false }
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) { fail(context.channel, .lost("\(error)")) }

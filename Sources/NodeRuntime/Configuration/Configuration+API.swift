@@ -1,6 +1,5 @@
 import API
 import ClusterCore
-import NIOSSL
 import WANLink
 
 /// How the HTTP API is reached and how its clients know it.

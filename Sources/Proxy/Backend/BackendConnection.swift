@@ -2,7 +2,7 @@ import Channels
 import Logging
 import MariaDBWire
 import NIOCore
-import NIOTLS
+import TLS
 
 /// What a ``BackendConnection`` tells its session; always on the loop of both.
 protocol BackendOwner: AnyObject {
@@ -229,7 +229,7 @@ final class BackendConnection: ChannelInboundHandler, @unchecked Sendable {  // 
     func channelActive(context: ChannelHandlerContext) { begin() }
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
-        if case .handshakeCompleted? = event as? TLSUserEvent { isNegotiatingTLS = false }
+        if event is TLSHandler.Established { isNegotiatingTLS = false }
         guard let told = event as? DatabaseSees else { return context.fireUserInboundEventTriggered(event) }
         seenAddress = told.address
     }

@@ -1,7 +1,7 @@
 import Channels
 import MariaDBWire
 import NIOCore
-import NIOSSL
+import TLS
 
 /// How connections to databases are encrypted (`proxy.database_tls`). There is no way back to plain text.
 public struct DatabaseTLS: Sendable {
@@ -14,25 +14,20 @@ public struct DatabaseTLS: Sendable {
         case name(authority: String?)
     }
 
-    private let context: NIOSSLContext
+    private let context: TLSContext
 
     /// For accounts with `REQUIRE SSL`, on connections that would otherwise have no TLS of their own.
     static let forAccounts = try? DatabaseTLS(.anybody)
 
     /// TLS 1.2 and later.
     public init(_ trust: Trust) throws(ProxyError) {
-        var configuration = TLSConfiguration.makeClientConfiguration()
-        configuration.minimumTLSVersion = .tlsv12
-        switch trust {
-        case .anybody: configuration.certificateVerification = .none
-        case .authority(let file):
-            configuration.certificateVerification = .noHostnameVerification
-            configuration.trustRoots = .file(file)
-        case .name(let file):
-            configuration.certificateVerification = .fullVerification
-            if let file { configuration.trustRoots = .file(file) }
-        }
-        do { context = try NIOSSLContext(configuration: configuration) } catch {
+        let accepted: TLSContext.Trust =
+            switch trust {
+            case .anybody: .anybody
+            case .authority(let file): .signed(by: .path(file))
+            case .name(let file): .signedForHost(by: file.map(Authorities.path) ?? .system())
+            }
+        do { context = try TLSContext(nil, trusting: accepted, from: .v12) } catch {
             throw .tls("the proxy can't use the authorities for databases: \(error); check proxy.database_tls_ca")
         }
     }
@@ -44,11 +39,11 @@ public struct DatabaseTLS: Sendable {
         case .tcp(let host, _), .local(_, let host, _): if IPAddress(host) == nil { name = host }
         case .member:
             // Inside the tunnel, which has the members' TLS around it.
-            let handler = try NIOSSLClientHandler(context: self.context, serverHostname: nil)
+            let handler = try TLSHandler(dialling: nil, with: self.context)
             return try context.pipeline.syncOperations.addHandler(handler, position: .before(context.handler))
         }
         // An address is compared with that of the connection.
-        let handler = try NIOSSLClientHandler(context: self.context, serverHostname: name)
+        let handler = try TLSHandler(dialling: name, with: self.context)
         try DirectSocket.addNearestToSocket(handler, to: context.pipeline.syncOperations)
     }
 }

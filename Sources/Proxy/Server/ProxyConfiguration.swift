@@ -1,7 +1,7 @@
 import Cryptography
 import NIOCore
-import NIOSSL
 import Statements
+import TLS
 
 public struct ProxyConfiguration: Sendable {
     public var host: String
@@ -29,7 +29,7 @@ public struct ProxyConfiguration: Sendable {
     /// Gets a line for wrong logins, for the history.
     public var journal: @Sendable (String) -> Void = { _ in }
     /// For clients that ask for TLS; nil offers none.
-    public private(set) var tls: NIOSSLContext?
+    public private(set) var tls: TLSContext?
     /// The SHA-256 of the certificate that they see.
     private(set) var certificateDigest: [UInt8] = []
     /// Whether others are refused.
@@ -59,8 +59,7 @@ public struct ProxyConfiguration: Sendable {
     ///   - certificate: a PEM file with the certificate first, then those that signed it.
     public mutating func useTLS(certificate: String, privateKey: String) throws(ProxyError) {
         do {
-            let chain = try NIOSSLCertificate.fromPEMFile(certificate)
-            try useTLS(chain, try NIOSSLPrivateKey(file: privateKey, format: .pem))
+            try useTLS(TLSIdentity(certificateFile: certificate, keyFile: privateKey))
         } catch {
             throw .tls(
                 "the proxy can't use \(certificate) with \(privateKey): \(error); check proxy.tls_certificate and "
@@ -72,17 +71,12 @@ public struct ProxyConfiguration: Sendable {
     /// ``NativePassword/proof(passwordDigest:salt:certificate:)``.
     public mutating func useTLS(certificatePEM: String, privateKeyPEM: String) throws(ProxyError) {
         do {
-            let chain = try NIOSSLCertificate.fromPEMBytes(Array(certificatePEM.utf8))
-            try useTLS(chain, try NIOSSLPrivateKey(bytes: Array(privateKeyPEM.utf8), format: .pem))
+            try useTLS(TLSIdentity(chain: Certificate.all(inPEM: certificatePEM), keyPEM: privateKeyPEM))
         } catch { throw .tls("the proxy can't use the certificate that was made for it: \(error)") }
     }
 
-    private mutating func useTLS(_ chain: [NIOSSLCertificate], _ key: NIOSSLPrivateKey) throws {
-        var configuration = TLSConfiguration.makeServerConfiguration(
-            certificateChain: chain.map { .certificate($0) }, privateKey: .privateKey(key))
-        configuration.minimumTLSVersion = .tlsv12
-        tls = try NIOSSLContext(configuration: configuration)
-        let certificate = try chain.first?.toDERBytes() ?? []
-        certificateDigest = Digest.sha256(certificate)
+    private mutating func useTLS(_ identity: TLSIdentity) throws(CertificateFailure) {
+        tls = try TLSContext(identity, trusting: .anybody, from: .v12)
+        certificateDigest = Digest.sha256(identity.certificate.der)
     }
 }

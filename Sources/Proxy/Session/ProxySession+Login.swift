@@ -2,8 +2,8 @@ import Channels
 import Logging
 import MariaDBWire
 import NIOCore
-import NIOSSL
 import Statements
+import TLS
 
 /// The client's login: greeted by the proxy, checked against the accounts of the cluster, then repeated at a database.
 extension ProxySession {
@@ -188,8 +188,7 @@ extension ProxySession {
             return refuse(1043, "08S01", "Bad handshake: the proxy has no certificate (proxy.tls_certificate)")
         }
         do {
-            try DirectSocket.addNearestToSocket(
-                NIOSSLServerHandler(context: tls), to: context.pipeline.syncOperations)
+            try DirectSocket.addNearestToSocket(TLSHandler(accepting: tls), to: context.pipeline.syncOperations)
         } catch { return close() }
         isEncrypted = true
         // What came along unencrypted is for the TLS handshake: nothing of it may count as said inside.

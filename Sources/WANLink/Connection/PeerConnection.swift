@@ -1,5 +1,6 @@
 import ClusterCore
 import NIOCore
+import TLS
 
 /// One TCP connection between two nodes: frames, handshake, keepalive, counters. It knows nothing of what the payloads
 /// mean and nothing of dialling again.
@@ -35,7 +36,7 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
     private(set) var bytesOut: UInt64 = 0
     private(set) var remoteAddress = "unknown"
     /// nil without TLS.
-    var secured: SecuredChannel?
+    private(set) var secured: SecuredChannel?
 
     private weak var owner: (any PeerConnectionOwner)?
     private var state = State.greeting
@@ -128,8 +129,7 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
         case .greeting, .established: state = .closing(reason: reason)
         case .closing, .closed: break
         }
-        guard let context else { return }
-        if let secured { secured.closeAtOnce(context.channel) } else { context.close(promise: nil) }
+        context?.close(promise: nil)
     }
 
     /// Closes without another word to the owner.
@@ -196,6 +196,12 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
         }
     }
 
+    /// Puts TLS on a channel on which this will be the next handler.
+    func protect(_ channel: any Channel, by handler: TLSHandler) throws {
+        try channel.pipeline.syncOperations.addHandler(handler)
+        secured = SecuredChannel(handler)
+    }
+
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         let bytes = unwrapInboundIn(data)
         keepalive.heard()
@@ -229,8 +235,7 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        guard let secured else { return fail("\(error)") }
-        if let reason = secured.explain(error) { fail(reason) }
+        fail((error as? TLSError).map(SecuredChannel.explain) ?? "\(error)")
     }
 
     // MARK: Conversation

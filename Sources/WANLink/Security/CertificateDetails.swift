@@ -33,13 +33,6 @@ public struct CertificateDetails: Sendable, Hashable {
         fingerprint = certificate.fingerprint
     }
 
-    /// Reads what a TLS handshake gave.
-    init(der: [UInt8]) throws(SecurityError) {
-        do { self.init(try Certificate(der: der)) } catch {
-            throw SecurityError(.malformed, "the certificate cannot be read: \(error)")
-        }
-    }
-
     /// All certificates of a file, in its order.
     public static func all(inPEM text: String) throws(SecurityError) -> [CertificateDetails] {
         try PEM.certificates(text).map(CertificateDetails.init)

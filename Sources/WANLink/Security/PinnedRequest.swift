@@ -2,7 +2,7 @@ import ClusterCore
 import Cryptography
 import FoundationEssentials
 import NIOCore
-import NIOSSL
+import TLS
 
 /// A request of a node that has no certificate yet, to one whose authority it knows by a join token.
 public enum PinnedRequest {
@@ -37,27 +37,12 @@ public enum PinnedRequest {
     }
 
     private static func protect(_ channel: any Channel, _ connection: PeerConnection, _ authority: [UInt8]) throws {
-        var configuration = TLSConfiguration.makeClientConfiguration()
-        configuration.minimumTLSVersion = .tlsv13
-        configuration.certificateVerification = .noHostnameVerification
-        LinkSecurity.tune(&configuration)
-        let verdict = PinnedVerdict()
-        let handler = try NIOSSLClientHandler(
-            context: try NIOSSLContext(configuration: configuration), serverHostname: nil
-        ) { presented, promise in
-            verdict.objection = objection(to: presented, authority: authority, now: Date())
-            promise.succeed(verdict.objection == nil ? .certificateVerified : .failed)
-        }
-        try channel.pipeline.syncOperations.addHandler(handler)
-        connection.secured = SecuredChannel(handler, verdict: verdict)
+        let trust = TLSContext.Trust.judged { objection(to: $0, authority: authority, now: Date()) }
+        try connection.protect(channel, by: TLSHandler(dialling: nil, with: TLSContext(nil, trusting: trust, from: .v13)))
     }
 
     /// What is wrong with the chain that the other side shows; nil when its authority is the one of the token.
-    static func objection(to presented: [NIOSSLCertificate], authority: [UInt8], now: Date) -> String? {
-        let chain: [Certificate]
-        do { chain = try presented.prefix(8).map { try Certificate(der: $0.toDERBytes()) } } catch {
-            return "the other side's certificates cannot be read"
-        }
+    static func objection(to chain: [Certificate], authority: [UInt8], now: Date) -> String? {
         let pinned = chain.dropFirst().first { $0.fingerprint == authority }
         guard let leaf = chain.first, let pinned else {
             return
@@ -69,9 +54,4 @@ public enum PinnedRequest {
             CertificateDetails(leaf).validityProblem(at: now) ?? CertificateDetails(pinned).validityProblem(at: now)
         return problem?.description
     }
-}
-
-/// What the verification of a pinned authority found. On the channel's loop, like the callback that fills it in.
-final class PinnedVerdict: @unchecked Sendable {
-    var objection: String?
 }

@@ -1,44 +1,58 @@
+import Cryptography
 import FoundationEssentials
-import NIOCore
-import NIOSSL
+import TLS
 
 /// The TLS of one connection: whose certificate the other side showed, and what went wrong, in an operator's words.
 ///
 /// Confined to the channel's event loop.
 final class SecuredChannel {
-    private let handler: NIOSSLHandler
+    private let handler: TLSHandler
     private var known: CertificateDetails?
 
-    private let verdict: PinnedVerdict?
-
-    /// - Parameter verdict: why the other side was rejected, where it was not TLS itself that verified it.
-    init(_ handler: NIOSSLHandler, verdict: PinnedVerdict? = nil) {
-        self.handler = handler
-        self.verdict = verdict
-    }
+    init(_ handler: TLSHandler) { self.handler = handler }
 
     /// nil before the handshake is done, and for a caller that showed none.
     var peer: CertificateDetails? {
-        if known == nil, let certificate = handler.peerCertificate {
-            // What BoringSSL has verified and we cannot read names nobody.
-            do { known = try CertificateDetails(der: try certificate.toDERBytes()) } catch { return nil }
-        }
+        if known == nil { known = handler.peerCertificate.map(CertificateDetails.init) }
         return known
     }
 
-    /// Closes without TLS' goodbye, for which a dead line would have to be waited for.
-    func closeAtOnce(_ channel: any Channel) {
-        do { try channel.pipeline.syncOperations.context(handler: handler).close(promise: nil) } catch {
-            channel.close(promise: nil)
+    static func explain(_ error: TLSError) -> String {
+        switch error {
+        case .closedInHandshake: return "the other side closed it during the TLS handshake"
+        case .rejected(let objection): return objection
+        case .untrusted(let certificate, let reason):
+            return "TLS: " + distrust(of: certificate.map(CertificateDetails.init), reason: reason)
+        case .failed(let text):
+            let known = meanings.first { text.contains($0.key) }
+            return "TLS: " + (known?.meaning ?? "the handshake or a record failed (\(text))")
         }
     }
 
-    /// nil for what is none of the operator's business: a line that ends without a goodbye just ends.
-    func explain(_ error: any Error) -> String? {
-        if let objection = verdict?.objection { return objection }
-        return TLSFailure.explain(error) { [handler] in
-            guard let certificate = handler.peerCertificate else { return nil }
-            do { return try CertificateDetails(der: try certificate.toDERBytes()) } catch { return nil }
-        }
+    private static func distrust(of certificate: CertificateDetails?, reason: String) -> String {
+        guard let certificate else { return "the other side's certificate is not one of this cluster's" }
+        if let problem = certificate.validityProblem(at: Date()) { return problem.message }
+        return "the certificate \(certificate.label) was signed by \"\(certificate.issuer)\", which is not this "
+            + "cluster's CA (\(reason))"
     }
+
+    /// By OpenSSL's words; the first that is found counts.
+    private static let meanings: [(key: String, meaning: String)] = [
+        ("peer did not return a certificate", "the other side has no certificate"),
+        (
+            "alert certificate required",
+            "the other side refuses connections without a certificate; a node gets one by `wolfscale cert issue`, or with "
+                + "a token of `wolfscale cert token` that is neither used nor expired"
+        ),
+        ("alert certificate expired", "the other side says that this node's certificate has expired"),
+        ("alert unknown ca", "the other side does not know the CA of this node's certificate"),
+        ("alert certificate unknown", "the other side rejects this node's certificate"),
+        ("alert bad certificate", "the other side rejects this node's certificate"),
+        ("alert decrypt error", "the other side rejects this node's certificate"),
+        ("alert protocol version", "the other side does not speak TLS 1.3"),
+        ("unsupported protocol", "the other side does not speak TLS 1.3"),
+        ("http request", "the other side speaks HTTP without TLS; this is the port for the other members"),
+        ("wrong version number", "the other side does not speak TLS; has it no certificates?"),
+        ("packet length too long", "the other side does not speak TLS; has it no certificates?"),
+    ]
 }

@@ -1,6 +1,5 @@
 import Cryptography
 import FoundationEssentials
-import NIOSSL
 
 /// What a node needs to speak TLS: whom it trusts, its certificate and its key, read from their files' texts.
 public struct TLSMaterial: Sendable {

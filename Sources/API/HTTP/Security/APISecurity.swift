@@ -1,5 +1,5 @@
-import NIOSSL
 import Synchronization
+import TLS
 
 /// TLS of the HTTP API's listener: version 1.2 or later. New connections take what ``use(certificate:privateKey:)`` was last given.
 public final class APISecurity: Sendable {
@@ -7,7 +7,7 @@ public final class APISecurity: Sendable {
         public let description: String
     }
 
-    private let context: Mutex<NIOSSLContext>
+    private let context: Mutex<TLSContext>
 
     /// Reads the files; blocks.
     ///
@@ -22,20 +22,12 @@ public final class APISecurity: Sendable {
         context.withLock { $0 = fresh }
     }
 
-    var current: NIOSSLContext { context.withLock { $0 } }
+    var current: TLSContext { context.withLock { $0 } }
 
-    private static func makeContext(_ certificate: String, _ privateKey: String) throws(Failure) -> NIOSSLContext {
+    private static func makeContext(_ certificate: String, _ privateKey: String) throws(Failure) -> TLSContext {
         do {
-            let chain = try NIOSSLCertificate.fromPEMFile(certificate)
-            let key = try NIOSSLPrivateKey(file: privateKey, format: .pem)
-            guard !chain.isEmpty else { throw Failure(description: "\(certificate) holds no certificate") }
-            var configuration = TLSConfiguration.makeServerConfiguration(
-                certificateChain: chain.map { .certificate($0) }, privateKey: .privateKey(key))
-            configuration.minimumTLSVersion = .tlsv12
-            configuration.applicationProtocols = ["http/1.1"]
-            return try NIOSSLContext(configuration: configuration)
-        } catch let failure as Failure {
-            throw failure
+            let identity = try TLSIdentity(certificateFile: certificate, keyFile: privateKey)
+            return try TLSContext(identity, trusting: .anybody, from: .v12)
         } catch {
             throw Failure(description: "\(certificate) and \(privateKey) can't be used together: \(error)")
         }

@@ -1,5 +1,6 @@
-import NIOSSL
+import Cryptography
 import Synchronization
+import TLS
 
 /// Whom a client of a member's API believes, over `https`: members that pass requests on, commands, standalone proxies.
 public final class APITrust: Sendable {
@@ -14,43 +15,41 @@ public final class APITrust: Sendable {
         case here(String?)
     }
 
-    private let configuration: Mutex<TLSConfiguration>
+    /// The context is made when it is first needed: reading the system's authorities takes longer than most commands.
+    private let current: Mutex<(trust: TLSContext.Trust, context: TLSContext?)>
     public let roots: Roots
 
     /// Reads the file; blocks.
     public init(_ roots: Roots) throws(APISecurity.Failure) {
         self.roots = roots
-        configuration = Mutex(try Self.make(roots))
+        current = Mutex((try Self.trust(roots), nil))
     }
 
     /// Reads the file again; when it can't be used what was read before stays.
     public func reload() throws(APISecurity.Failure) {
-        let fresh = try Self.make(roots)
-        configuration.withLock { $0 = fresh }
+        let fresh = try Self.trust(roots)
+        current.withLock { $0 = (fresh, nil) }
     }
 
-    public var current: TLSConfiguration { configuration.withLock { $0 } }
-    var context: NIOSSLContext { get throws { try NIOSSLContext(configuration: current) } }
-
-    private static func make(_ roots: Roots) throws(APISecurity.Failure) -> TLSConfiguration {
-        var configuration = TLSConfiguration.makeClientConfiguration()
-        configuration.minimumTLSVersion = .tlsv12
-        switch roots {
-        case .system: break
-        case .file(let path): configuration.trustRoots = .certificates(try certificates(path))
-        case .cluster(let path):
-            configuration.trustRoots = .certificates(try certificates(path))
-            configuration.certificateVerification = .noHostnameVerification
-        case .here(let path):
-            if let path { configuration.additionalTrustRoots = [.certificates(try certificates(path))] }
-            configuration.certificateVerification = .noHostnameVerification
+    var context: TLSContext {
+        get throws {
+            try current.withLock { current in
+                let context = try current.context ?? TLSContext(nil, trusting: current.trust, from: .v12)
+                current.context = context
+                return context
+            }
         }
-        return configuration
     }
 
-    private static func certificates(_ path: String) throws(APISecurity.Failure) -> [NIOSSLCertificate] {
-        do { return try NIOSSLCertificate.fromPEMFile(path) } catch {
-            throw APISecurity.Failure(description: "\(path) can't be read as certificates: \(error)")
-        }
+    private static func trust(_ roots: Roots) throws(APISecurity.Failure) -> TLSContext.Trust {
+        do {
+            switch roots {
+            case .system: return .signedForHost(by: .system())
+            case .file(let path): return .signedForHost(by: .only(try Certificate.all(inFile: path)))
+            case .cluster(let path): return .signed(by: .only(try Certificate.all(inFile: path)))
+            case .here(nil): return .signed(by: .system())
+            case .here(let path?): return .signed(by: .system(and: try Certificate.all(inFile: path)))
+            }
+        } catch { throw APISecurity.Failure(description: "the authorities can't be read: \(error)") }
     }
 }

@@ -1,7 +1,7 @@
 import HummingbirdCore
 import Logging
 import NIOCore
-import NIOSSL
+import TLS
 
 /// HTTP/1.1 behind TLS, whose certificate may be another one with each connection.
 struct SecuredHTTP1: ServerChildChannel {
@@ -12,7 +12,7 @@ struct SecuredHTTP1: ServerChildChannel {
 
     func setup(channel: any Channel, logger: Logger) -> EventLoopFuture<Value> {
         channel.eventLoop.makeCompletedFuture {
-            try channel.pipeline.syncOperations.addHandler(NIOSSLServerHandler(context: security.current))
+            try channel.pipeline.syncOperations.addHandler(TLSHandler(accepting: security.current))
         }.flatMap { plain.setup(channel: channel, logger: logger) }
     }
 

@@ -1,0 +1,133 @@
+import COpenSSL
+import Cryptography
+import Foundation
+
+/// What many connections share: the certificate that they show, and whose certificates they believe.
+public final class TLSContext: @unchecked Sendable {  // OpenSSL lets threads share a context that nobody changes
+    public enum Version: Sendable { case v12, v13 }
+
+    /// Which certificates of the other side are accepted.
+    public enum Trust: Sendable {
+        /// Any, or none. A server does not ask for one.
+        case anybody
+        /// One that an authority has signed, whomever it names.
+        case signed(by: Authorities)
+        /// For servers: the same, but a client may also show none.
+        case signedOrNone(by: Authorities)
+        /// For clients: one that also names the host that was dialled, or the address of the connection.
+        case signedForHost(by: Authorities)
+        /// Those to which the function has no objection. It gets the certificates shown, the other side's own first.
+        case judged(by: @Sendable ([Certificate]) -> String?)
+    }
+
+    let handle: OpaquePointer
+    let trust: Trust
+
+    /// - Parameter identity: nil for a client that shows no certificate.
+    public init(_ identity: TLSIdentity?, trusting trust: Trust, from version: Version) throws(CertificateFailure) {
+        guard let handle = SSL_CTX_new(TLS_method()) else { throw CertificateFailure("TLS cannot be set up") }
+        self.handle = handle
+        self.trust = trust
+        // Debian's default, 2, would refuse RSA keys of 1024 bits. A certificate's owner decides on that.
+        SSL_CTX_set_security_level(handle, 1)
+        guard wolfscale_configure_tls(handle, version == .v13 ? TLS1_3_VERSION : TLS1_2_VERSION) == 1,
+            SSL_CTX_set_cipher_list(handle, Self.ciphersOf12) == 1,
+            SSL_CTX_set_ciphersuites(handle, Self.ciphersOf13) == 1
+        else { throw CertificateFailure("TLS cannot be set up") }
+        if let identity { try show(identity) }
+        try verifyPeers()
+    }
+
+    deinit { SSL_CTX_free(handle) }
+
+    /// The quickest first. Old drivers know only the last ones.
+    private static let ciphersOf12 =
+        "ECDHE+AES128+AESGCM:ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE+AES:kRSA+AESGCM:kRSA+AES:!AESCCM:!aNULL:!PSK"
+    private static let ciphersOf13 = "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
+
+    private func show(_ identity: TLSIdentity) throws(CertificateFailure) {
+        guard identity.certificate.use({ SSL_CTX_use_certificate(handle, $0) }) == 1,
+            identity.issuers.allSatisfy({ $0.use { wolfscale_add_to_chain(handle, $0) } == 1 })
+        else { throw CertificateFailure("the certificate cannot be used") }
+        guard identity.key.use({ SSL_CTX_use_PrivateKey(handle, $0) }) == 1, SSL_CTX_check_private_key(handle) == 1
+        else { throw CertificateFailure("the key does not belong to the certificate") }
+    }
+
+    private func verifyPeers() throws(CertificateFailure) {
+        var mode = SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT
+        switch trust {
+        case .anybody: return
+        case .signed(let authorities), .signedForHost(let authorities): try authorities.load(into: handle)
+        case .signedOrNone(let authorities):
+            try authorities.load(into: handle)
+            mode = SSL_VERIFY_PEER
+        case .judged: break
+        }
+        SSL_CTX_set_verify(handle, mode, nil)
+        SSL_CTX_set_cert_verify_callback(handle, { check, _ in TLSSession.verify(check) ? 1 : 0 }, nil)
+    }
+}
+
+/// A certificate with its key.
+public struct TLSIdentity: Sendable {
+    public var certificate: Certificate
+    /// Shown with it.
+    public var issuers: [Certificate]
+    var key: PrivateKey
+
+    /// - Parameter chain: the certificate first, then those that signed it.
+    public init(chain: [Certificate], keyPEM: String) throws(CertificateFailure) {
+        guard let first = chain.first else { throw CertificateFailure("there is no certificate (BEGIN CERTIFICATE)") }
+        (certificate, issuers, key) = (first, Array(chain.dropFirst()), try PrivateKey(pem: keyPEM))
+    }
+
+    /// Reads two PEM files; blocks.
+    public init(certificateFile: String, keyFile: String) throws(CertificateFailure) {
+        try self.init(chain: try Certificate.all(inFile: certificateFile), keyPEM: try text(of: keyFile))
+    }
+}
+
+/// Those who sign the certificates that are believed.
+public enum Authorities: Sendable {
+    case only([Certificate])
+    /// Those of the operating system, and these.
+    case system(and: [Certificate] = [])
+    /// A PEM file, or a folder that `openssl rehash` has prepared.
+    case path(String)
+
+    fileprivate func load(into context: OpaquePointer) throws(CertificateFailure) {
+        switch self {
+        case .only(let certificates):
+            let store = SSL_CTX_get_cert_store(context)
+            guard certificates.allSatisfy({ $0.use { X509_STORE_add_cert(store, $0) } == 1 }) else {
+                throw CertificateFailure("an authority's certificate cannot be used")
+            }
+        case .system(let others):
+            guard SSL_CTX_set_default_verify_paths(context) == 1 else {
+                throw CertificateFailure("the system's authorities cannot be read")
+            }
+            try Self.only(others).load(into: context)
+        case .path(let path):
+            var isFolder: ObjCBool = false
+            guard FileManager.default.fileExists(atPath: path, isDirectory: &isFolder), isFolder.boolValue else {
+                return try Self.only(Certificate.all(inFile: path)).load(into: context)
+            }
+            guard SSL_CTX_load_verify_dir(context, path) == 1 else { throw CertificateFailure("\(path) cannot be read") }
+        }
+    }
+}
+
+extension Certificate {
+    /// Those of a PEM file, at least one; blocks.
+    public static func all(inFile path: String) throws(CertificateFailure) -> [Certificate] {
+        let certificates = try all(inPEM: text(of: path))
+        guard !certificates.isEmpty else { throw CertificateFailure("\(path) holds no certificate (BEGIN CERTIFICATE)") }
+        return certificates
+    }
+}
+
+private func text(of path: String) throws(CertificateFailure) -> String {
+    do { return String(decoding: try Data(contentsOf: URL(filePath: path)), as: UTF8.self) } catch {
+        throw CertificateFailure("\(path) cannot be read (\(error.localizedDescription))")
+    }
+}

@@ -1,0 +1,193 @@
+import COpenSSL
+import Cryptography
+import NIOCore
+
+/// Why a connection with TLS ended.
+public enum TLSError: Error, CustomStringConvertible {
+    /// The other side closed it before the handshake was done.
+    case closedInHandshake
+    /// No trusted authority has signed this certificate of the other side, or it is not valid now.
+    case untrusted(Certificate?, reason: String)
+    /// The other side's certificate is for another host, or ``TLSContext/Trust/judged(by:)`` objects to it.
+    case rejected(String)
+    /// The other side has refused this one, or broken the protocol; in OpenSSL's words.
+    case failed(String)
+
+    public var description: String {
+        switch self {
+        case .closedInHandshake: "the other side closed the connection during the TLS handshake"
+        case .untrusted(let certificate, let reason):
+            "the certificate\(certificate.map { " \"\($0.subject)\" from \"\($0.issuer)\"" } ?? "") is not trusted: \(reason)"
+        case .rejected(let objection): objection
+        case .failed(let text): "TLS failed: \(text)"
+        }
+    }
+}
+
+/// OpenSSL's side of one connection, without a socket: it reads ``incoming`` and writes to ``outgoing``.
+final class TLSSession {
+    enum Side {
+        case server
+        /// - Parameter host: as it was dialled; nil for an address.
+        case client(host: String?)
+    }
+
+    /// From the network. What OpenSSL has not taken yet stays here.
+    var incoming = ByteBuffer()
+    /// For the network.
+    var outgoing = ByteBuffer()
+    /// The other side's, for ``TLSContext/Trust/signedForHost(by:)``.
+    var address: SocketAddress?
+
+    private let ssl: OpaquePointer
+    private let context: TLSContext
+    private var host: String?
+    /// Why the other side's certificate was not accepted.
+    private var objection: TLSError?
+
+    /// The most plain text that one record holds.
+    static let recordBytesMax = 16 << 10
+    /// The most that a record adds to it, in any of our ciphers.
+    private static let recordOverheadBytes = 96
+
+    init(_ context: TLSContext, as side: Side) throws(TLSError) {
+        guard let ssl = SSL_new(context.handle) else { throw Self.lastError() }
+        self.ssl = ssl
+        self.context = context
+        guard let bio = BIO_new(Self.buffers) else { throw Self.lastError() }
+        let session = Unmanaged.passUnretained(self).toOpaque()
+        BIO_set_data(bio, session)
+        BIO_set_init(bio, 1)
+        SSL_set_bio(ssl, bio, bio)
+        SSL_set_ex_data(ssl, 0, session)
+        switch side {
+        case .server: SSL_set_accept_state(ssl)
+        case .client(let host):
+            SSL_set_connect_state(ssl)
+            self.host = host.map { $0.hasSuffix(".") ? String($0.dropLast()) : $0 }
+            if let host = self.host, wolfscale_set_server_name(ssl, host) != 1 { throw Self.lastError() }
+        }
+    }
+
+    deinit { SSL_free(ssl) }
+
+    /// - Returns: whether the handshake is done; otherwise it needs more from the other side.
+    func shakeHands() throws(TLSError) -> Bool {
+        ERR_clear_error()
+        let result = SSL_do_handshake(ssl)
+        switch SSL_get_error(ssl, result) {
+        case SSL_ERROR_NONE: return true
+        case SSL_ERROR_WANT_READ: return false
+        case SSL_ERROR_ZERO_RETURN: throw .closedInHandshake
+        default:
+            let error = Self.lastError()
+            throw objection ?? error
+        }
+    }
+
+    /// Appends the plain text of all whole records that have come.
+    ///
+    /// - Returns: whether the other side may send more.
+    func decrypt(into plain: inout ByteBuffer) throws(TLSError) -> Bool {
+        ERR_clear_error()
+        while incoming.readableBytes > 0 || SSL_pending(ssl) > 0 {
+            // Enough for all, unless a record has begun in an earlier read.
+            let space = incoming.readableBytes + Int(SSL_pending(ssl))
+            var result: Int32 = 0
+            plain.writeWithUnsafeMutableBytes(minimumWritableBytes: space) {
+                result = SSL_read(ssl, $0.baseAddress, Int32(clamping: $0.count))
+                return max(0, Int(result))
+            }
+            if result > 0 { continue }
+            switch SSL_get_error(ssl, result) {
+            case SSL_ERROR_WANT_READ: return true
+            case SSL_ERROR_ZERO_RETURN: return false
+            default: throw Self.lastError()
+            }
+        }
+        return true
+    }
+
+    func encrypt(_ plain: ByteBuffer) throws(TLSError) {
+        guard plain.readableBytes > 0 else { return }
+        let records = plain.readableBytes / Self.recordBytesMax + 1
+        outgoing.reserveCapacity(minimumWritableBytes: plain.readableBytes + records * Self.recordOverheadBytes)
+        var written = 0
+        // Our buffers take everything, so OpenSSL writes everything or fails.
+        guard plain.withUnsafeReadableBytes({ SSL_write_ex(ssl, $0.baseAddress, $0.count, &written) }) == 1 else {
+            throw Self.lastError()
+        }
+    }
+
+    /// Tells the other side that nothing follows.
+    func sayGoodbye() {
+        SSL_shutdown(ssl)
+        ERR_clear_error()
+    }
+
+    /// Accepted in the handshake; nil if the other side showed none.
+    var peerCertificate: Certificate? { SSL_get0_peer_certificate(ssl).map(Certificate.init) }
+
+    private static func lastError() -> TLSError {
+        let code = ERR_peek_error()
+        ERR_clear_error()
+        let text = ERR_reason_error_string(code).map { String(cString: $0) }
+        return .failed(text ?? "error \(code) of OpenSSL")
+    }
+
+    // MARK: The other side's certificate
+
+    /// OpenSSL calls this in the handshake, instead of its own check.
+    static func verify(_ check: OpaquePointer?) -> Bool {
+        guard let ssl = X509_STORE_CTX_get_ex_data(check, SSL_get_ex_data_X509_STORE_CTX_idx()) else { return false }
+        let session = session(SSL_get_ex_data(OpaquePointer(ssl), 0))
+        session.objection = session.objection(to: check)
+        // The error decides which alert the other side gets.
+        if case .rejected? = session.objection { X509_STORE_CTX_set_error(check, X509_V_ERR_CERT_REJECTED) }
+        return session.objection == nil
+    }
+
+    private func objection(to check: OpaquePointer?) -> TLSError? {
+        if case .judged(let judge) = context.trust {
+            return judge((0..<8).compactMap { wolfscale_shown_certificate(check, $0).map(Certificate.init) })
+                .map(TLSError.rejected)
+        }
+        let shown = X509_STORE_CTX_get0_cert(check)
+        guard X509_verify_cert(check) == 1 else {
+            let reason = X509_verify_cert_error_string(Int(X509_STORE_CTX_get_error(check)))
+            return .untrusted(shown.map(Certificate.init), reason: reason.map { String(cString: $0) } ?? "")
+        }
+        guard case .signedForHost = context.trust else { return nil }
+        if let host, X509_check_host(shown, host, 0, 0, nil) == 1 { return nil }
+        if let address = address?.ipAddress, X509_check_ip_asc(shown, address, 0) == 1 { return nil }
+        let names = [host, address?.ipAddress].compactMap { $0 }.joined(separator: " or ")
+        return .rejected("the other side's certificate does not name \(names.isEmpty ? "its host" : names)")
+    }
+
+    // MARK: What OpenSSL takes for a socket
+
+    private static func session(_ pointer: UnsafeMutableRawPointer) -> TLSSession {
+        Unmanaged.fromOpaque(pointer).takeUnretainedValue()
+    }
+
+    nonisolated(unsafe) private static let buffers: OpaquePointer? = {
+        let method = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "ByteBuffer")
+        BIO_meth_set_write(method) { bio, bytes, count in
+            let bytes = UnsafeRawBufferPointer(start: bytes, count: Int(count))
+            return Int32(TLSSession.session(BIO_get_data(bio)).outgoing.writeBytes(bytes))
+        }
+        BIO_meth_set_read(method) { bio, space, count in
+            BIO_clear_flags(bio, BIO_FLAGS_READ | BIO_FLAGS_SHOULD_RETRY)
+            let taken = TLSSession.session(BIO_get_data(bio)).incoming.readWithUnsafeReadableBytes { bytes in
+                let taken = UnsafeRawBufferPointer(rebasing: bytes.prefix(Int(count)))
+                UnsafeMutableRawBufferPointer(start: space, count: Int(count)).copyMemory(from: taken)
+                return taken.count
+            }
+            if taken > 0 { return Int32(taken) }
+            BIO_set_flags(bio, BIO_FLAGS_READ | BIO_FLAGS_SHOULD_RETRY)
+            return -1
+        }
+        BIO_meth_set_ctrl(method) { _, command, _, _ in command == BIO_CTRL_FLUSH ? 1 : 0 }
+        return method
+    }()
+}
