@@ -15,7 +15,7 @@ let strict: [SwiftSetting] =
         .unsafeFlags(["-enable-testing"], .when(configuration: .release)),
     ]
 
-/// Tests that only wait for servers: optimising them would make the build longer and nothing faster.
+/// For code that waits for people or for servers. Optimising it takes three times as long to build, and makes nothing faster.
 let waiting = strict + [.unsafeFlags(["-Onone"], .when(configuration: .release))]
 
 let nioCore: Target.Dependency = .product(name: "NIOCore", package: "swift-nio")
@@ -30,7 +30,7 @@ let package = Package(
     name: "wolfscale",
     platforms: [.macOS(.v15)],
     products: [
-        .executable(name: "wolfscale", targets: ["Agent"])
+        .executable(name: "wolfscale", targets: ["CLI"])
     ],
     dependencies: [
         .package(url: "https://github.com/apple/swift-nio", from: "2.101.2"),
@@ -96,6 +96,9 @@ let package = Package(
         // Reads, writes and sums the rows of tables, by SQL.
         .target(name: "Tables", dependencies: ["ClusterCore", "MariaDBClient"], swiftSettings: strict),
 
+        // What the HTTP API is asked and answers. Most modules need these types, and not the server.
+        .target(name: "APIModel", dependencies: ["ClusterCore"], swiftSettings: waiting),
+
         // What applications talk to.
         .target(name: "Statements", swiftSettings: strict),
         .target(
@@ -109,9 +112,8 @@ let package = Package(
         .target(
             name: "API",
             dependencies: [
-                "CConsole", "CLinux", "Channels", "ClusterCore", "MariaDBClient", "Probes", "Statements", logging,
-                nioCore,
-                nioPosix, "TLS", "Cryptography",
+                "APIModel", "CConsole", "CLinux", "Channels", "ClusterCore", "Cryptography", "MariaDBClient", "Probes",
+                "Statements", "TLS", logging, nioCore, nioPosix,
                 .product(name: "Hummingbird", package: "hummingbird"),
                 .product(name: "NIOHTTP1", package: "swift-nio"),
             ],
@@ -121,7 +123,7 @@ let package = Package(
         .target(
             name: "NodeRuntime",
             dependencies: [
-                "API", "CLinux", "CSQLite", "ClusterCore", "MariaDBClient", "MariaDBWire", "Probes", "Proxy",
+                "APIModel", "CLinux", "CSQLite", "ClusterCore", "MariaDBClient", "MariaDBWire", "Probes", "Proxy",
                 "ReplicatedLog", "Statements", "Tables", "WANLink", deques, logging, nioCore, nioPosix,
                 .product(name: "TOMLKit", package: "TOMLKit"),
             ],
@@ -131,7 +133,7 @@ let package = Package(
         .target(
             name: "Keeper",
             dependencies: [
-                "API", "CLinux", "CZstd", "ClusterCore", "MariaDBClient", "MariaDBWire", "NodeRuntime", "Probes",
+                "APIModel", "CLinux", "CZstd", "ClusterCore", "MariaDBClient", "MariaDBWire", "NodeRuntime", "Probes",
                 "ReplicatedLog", "Tables", "WANLink",
             ], swiftSettings: strict),
 
@@ -139,34 +141,43 @@ let package = Package(
         .target(
             name: "Backups",
             dependencies: [
-                "API", "CCurl", "ClusterCore", "Cryptography", "Keeper", "MariaDBClient", "NodeRuntime", "Probes",
+                "APIModel", "CCurl", "ClusterCore", "Cryptography", "Keeper", "MariaDBClient", "NodeRuntime", "Probes",
                 "ReplicatedLog", "Tables", "WANLink",
             ], swiftSettings: strict),
         .target(
             name: "Importer",
             dependencies: [
-                "API", "ClusterCore", "Cryptography", "Keeper", "MariaDBClient", "NodeRuntime", "Probes",
+                "APIModel", "ClusterCore", "Cryptography", "Keeper", "MariaDBClient", "NodeRuntime", "Probes",
                 "ReplicatedLog", "Statements", "Tables", "WANLink",
             ], swiftSettings: strict),
         .target(
             name: "Verification",
             dependencies: [
-                "API", "ClusterCore", "Keeper", "MariaDBClient", "MariaDBWire", "NodeRuntime", "ReplicatedLog",
+                "APIModel", "ClusterCore", "Keeper", "MariaDBClient", "MariaDBWire", "NodeRuntime", "ReplicatedLog",
                 "Statements", "Tables",
             ], swiftSettings: strict),
 
-        // The executable `wolfscale`.
-        .executableTarget(
+        // Connects the parts to a running node, or to a standalone proxy.
+        .target(
             name: "Agent",
             dependencies: [
-                "API", "Backups", "Channels", "ClusterCore", "Cryptography", "Importer", "Keeper", "MariaDBClient", "MariaDBWire",
-                "NodeRuntime", "Probes", "Proxy", "ReplicatedLog", "Verification", "WANLink",
-                .product(name: "ArgumentParser", package: "swift-argument-parser"),
+                "API", "APIModel", "Backups", "Channels", "ClusterCore", "Importer", "Keeper", "MariaDBClient",
+                "MariaDBWire", "NodeRuntime", "Probes", "Proxy", "ReplicatedLog", "Verification", "WANLink",
                 .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
                 .product(name: "UnixSignals", package: "swift-service-lifecycle"),
                 .product(name: "NIOHTTP1", package: "swift-nio"),
             ],
             swiftSettings: strict),
+
+        // The executable `wolfscale`: its commands.
+        .executableTarget(
+            name: "CLI",
+            dependencies: [
+                "API", "APIModel", "Agent", "Backups", "ClusterCore", "Cryptography", "Keeper", "MariaDBClient",
+                "MariaDBWire", "NodeRuntime", "Probes", "ReplicatedLog", "WANLink",
+                .product(name: "ArgumentParser", package: "swift-argument-parser"),
+            ],
+            swiftSettings: waiting),
 
         // Tests: one folder a module; Lab runs real servers.
         .testTarget(name: "ClusterCoreTests", dependencies: ["ClusterCore"], swiftSettings: strict),
@@ -195,6 +206,11 @@ let package = Package(
             ],
             swiftSettings: strict),
         .testTarget(name: "CryptographyTests", dependencies: ["Cryptography"], swiftSettings: strict),
+        .testTarget(
+            name: "TLSTests",
+            dependencies: [
+                "ClusterCore", "Cryptography", "LabSupport", "TLS", nioCore, nioEmbedded,
+            ], swiftSettings: waiting),
         .testTarget(name: "StatementsTests", dependencies: ["Statements", "ClusterCore"], swiftSettings: strict),
         .testTarget(
             name: "ProxyTests",
@@ -206,7 +222,8 @@ let package = Package(
         .testTarget(
             name: "APITests",
             dependencies: [
-                "API", "ClusterCore", "MariaDBClient", "Probes", "Statements", "LabSupport", nioCore, nioSSL,
+                "API", "APIModel", "ClusterCore", "LabSupport", "MariaDBClient", "Probes", "Statements", nioCore,
+                nioSSL,
                 .product(name: "AsyncHTTPClient", package: "async-http-client"),
                 .product(name: "HummingbirdTesting", package: "hummingbird"),
             ],
@@ -218,13 +235,15 @@ let package = Package(
         .testTarget(name: "TablesTests", dependencies: ["Tables"], swiftSettings: waiting),
         .testTarget(
             name: "NodeRuntimeTests",
-            dependencies: ["API", "ClusterCore", "MariaDBWire", "NodeRuntime", "ReplicatedLog", "WANLink"],
+            dependencies: [
+                "APIModel", "ClusterCore", "MariaDBWire", "NodeRuntime", "ReplicatedLog", "WANLink",
+            ],
             swiftSettings: waiting),
         .testTarget(
             name: "KeeperTests",
             dependencies: [
-                "API", "ClusterCore", "Keeper", "LabSupport", "MariaDBWire", "NodeRuntime", "Probes", "ReplicatedLog",
-                "Tables",
+                "APIModel", "ClusterCore", "Keeper", "LabSupport", "MariaDBWire", "NodeRuntime", "Probes",
+                "ReplicatedLog", "Tables",
             ], swiftSettings: waiting),
         .testTarget(
             name: "BackupsTests",
@@ -237,8 +256,15 @@ let package = Package(
         .testTarget(
             name: "AgentTests",
             dependencies: [
-                "API", "Agent", "Backups", "ClusterCore", "Importer", "Keeper", "LabSupport", "MariaDBClient",
-                "MariaDBWire", "NodeRuntime", "Probes", "Proxy", "ReplicatedLog", "Tables", "Verification", "WANLink",
+                "API", "APIModel", "Agent", "Backups", "ClusterCore", "Importer", "Keeper", "LabSupport",
+                "MariaDBClient", "MariaDBWire", "NodeRuntime", "Probes", "Proxy", "ReplicatedLog", "Tables",
+                "Verification", "WANLink",
+            ], swiftSettings: waiting),
+        .testTarget(
+            name: "CLITests",
+            dependencies: [
+                "API", "APIModel", "Agent", "CLI", "ClusterCore", "NodeRuntime", "Probes", "Tables", "Verification",
+                "WANLink",
             ], swiftSettings: waiting),
         .testTarget(
             name: "LabTests", dependencies: ["LabSupport", "MariaDBClient", "ClusterCore"],

@@ -13,7 +13,7 @@ import subprocess
 import sys
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
-LAYERED = ["NodeRuntime", "Keeper", "Backups", "Agent"]
+LAYERED = ["NodeRuntime", "Keeper", "Backups", "Agent", "CLI"]
 PROSE = re.compile(r'""".*?"""|"(?:\\.|[^"\\\n])*"|//[^\n]*', re.S)
 DECLARATION = r"(?:@\w+ )*(?:package )?(?:final |indirect )?(?:class|struct|enum|protocol|actor|typealias) (\w+)"
 

@@ -112,7 +112,9 @@ public enum Authorities: Sendable {
             guard FileManager.default.fileExists(atPath: path, isDirectory: &isFolder), isFolder.boolValue else {
                 return try Self.only(Certificate.all(inFile: path)).load(into: context)
             }
-            guard SSL_CTX_load_verify_dir(context, path) == 1 else { throw CertificateFailure("\(path) cannot be read") }
+            guard SSL_CTX_load_verify_dir(context, path) == 1 else {
+                throw CertificateFailure("\(path) cannot be read")
+            }
         }
     }
 }
@@ -121,7 +123,9 @@ extension Certificate {
     /// Those of a PEM file, at least one; blocks.
     public static func all(inFile path: String) throws(CertificateFailure) -> [Certificate] {
         let certificates = try all(inPEM: text(of: path))
-        guard !certificates.isEmpty else { throw CertificateFailure("\(path) holds no certificate (BEGIN CERTIFICATE)") }
+        guard !certificates.isEmpty else {
+            throw CertificateFailure("\(path) holds no certificate (BEGIN CERTIFICATE)")
+        }
         return certificates
     }
 }

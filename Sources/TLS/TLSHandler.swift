@@ -102,7 +102,8 @@ public final class TLSHandler: ChannelDuplexHandler {
         guard !hasOutputEnded else { return promise?.fail(ChannelError.outputClosed) ?? () }
         let bytes = unwrapOutboundIn(data)
         // Small writes share a record.
-        if let last = unsent.indices.last, unsent[last].readableBytes + bytes.readableBytes <= TLSSession.recordBytesMax {
+        if let last = unsent.indices.last, unsent[last].readableBytes + bytes.readableBytes <= TLSSession.recordBytesMax
+        {
             unsent[last].writeImmutableBuffer(bytes)
         } else {
             unsent.append(bytes)
@@ -114,8 +115,8 @@ public final class TLSHandler: ChannelDuplexHandler {
         guard state == .established else { return }
         do throws(TLSError) { for bytes in unsent { try session.encrypt(bytes) } } catch { return fail(error, context) }
         unsent.removeAll(keepingCapacity: true)
-        let promise = promises.popLast()
-        for other in promises { promise?.futureResult.cascade(to: other) }
+        let promise = promises.first
+        for next in promises.dropFirst() { promise?.futureResult.cascade(to: next) }
         promises.removeAll(keepingCapacity: true)
         send(context, promise: promise)
     }

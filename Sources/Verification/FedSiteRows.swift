@@ -1,4 +1,3 @@
-import API
 import ClusterCore
 import Keeper
 import MariaDBClient

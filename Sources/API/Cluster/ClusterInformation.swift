@@ -1,3 +1,4 @@
+import APIModel
 import ClusterCore
 import MariaDBClient
 import Probes
@@ -41,18 +42,6 @@ public protocol ClusterInformation: Sendable {
     func prepareIdempotency(account: String) async throws
 }
 
-extension ClusterInformation {
-    public func galeraEndpoints() async -> [EndpointHealth] { [] }
-    public func route() async -> NodeRoute? { nil }
-    public func metrics() async -> [MetricFamily] { [] }
-    public func traffic() async -> [String: MemberTraffic] { [:] }
-    public func nextIDs(_ count: Int) async throws -> [UInt64] {
-        var ids: [UInt64] = []
-        for _ in 0..<count { ids.append(try await nextID()) }
-        return ids
-    }
-}
-
 /// Where a write goes now.
 public enum WriteRoute: Sendable {
     /// This node leads and its database takes writes. The pool's account must not bypass `read_only` (SUPER, READ ONLY
@@ -60,26 +49,4 @@ public enum WriteRoute: Sendable {
     case local(SQLPool)
     case forward(ForwardTarget)
     case unavailable(reason: String, retryAfterSeconds: Int)
-}
-
-/// The leader's API.
-public struct ForwardTarget: Sendable, Hashable {
-    /// `http://host:port`, without a slash at the end.
-    public var baseURL: String
-    /// What the members share, by which the leader knows a member's request.
-    public var secret: String
-    /// The leader's number.
-    public var member: UInt16?
-
-    public init(baseURL: String, secret: String, member: UInt16? = nil) {
-        self.baseURL = baseURL
-        self.secret = secret
-        self.member = member
-    }
-}
-
-/// Never shows the secret.
-extension ForwardTarget: CustomStringConvertible, CustomReflectable {
-    public var description: String { baseURL }
-    public var customMirror: Mirror { Mirror(self, children: ["baseURL": baseURL]) }
 }

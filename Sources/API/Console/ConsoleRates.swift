@@ -1,3 +1,5 @@
+import APIModel
+
 /// How fast things go in the cluster, from counters that were read a few seconds apart.
 struct ConsoleRates: Sendable, Equatable, Encodable {
     /// From one member to another.

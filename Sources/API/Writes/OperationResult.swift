@@ -1,3 +1,4 @@
+import APIModel
 import ClusterCore
 
 /// What one operation did.

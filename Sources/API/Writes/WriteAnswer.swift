@@ -1,3 +1,4 @@
+import APIModel
 import ClusterCore
 
 /// The answer to a write.

@@ -11,16 +11,16 @@ import NodeRuntime
 
 /// The HTTP API's tokens as one member keeps them: `<data_dir>/api/tokens.json`. `wolfscale token` and the agent both change it, one at
 /// a time. Everything here blocks.
-struct APITokenFile: Sendable {
+package struct APITokenFile: Sendable {
     private static let bytesMax: UInt64 = 4 << 20
 
     let folder: String
     var path: String { folder + "/tokens.json" }
 
-    init(dataDirectory: String) { folder = dataDirectory + "/api" }
+    package init(dataDirectory: String) { folder = dataDirectory + "/api" }
 
     /// Empty when there is none.
-    func read(now: Date = Date()) throws(AgentError) -> TokenBook {
+    package func read(now: Date = Date()) throws(AgentError) -> TokenBook {
         guard let stamp = FileStamp(path) else { return TokenBook() }
         guard stamp.bytes ?? 0 <= Self.bytesMax else { throw AgentError("\(path) is larger than any list of tokens") }
         do {
@@ -35,7 +35,7 @@ struct APITokenFile: Sendable {
     }
 
     /// Reads it, lets `body` change it, and writes it if that changed anything; nobody else does meanwhile.
-    func update<Value>(
+    package func update<Value>(
         now: Date = Date(), _ body: (inout TokenBook) throws -> Value
     ) throws -> (value: Value, book: TokenBook, stamp: FileStamp?) {
         _ = try CertificateFolder(folder)

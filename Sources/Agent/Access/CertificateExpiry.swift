@@ -3,13 +3,13 @@ import NodeRuntime
 import WANLink
 
 /// When somebody must be told that certificates end.
-enum CertificateExpiry {
+package enum CertificateExpiry {
     static let warningDays = 30
 
     /// One sentence with the remedy; nil while there is time.
     ///
     /// - Parameter failure: Why the agent could not renew its certificate by itself.
-    static func warning(_ material: TLSMaterial, now: Date, failure: AgentError? = nil) -> String? {
+    package static func warning(_ material: TLSMaterial, now: Date, failure: AgentError? = nil) -> String? {
         let own = material.certificate.daysLeft(at: now)
         let authority = material.authorities.map { $0.daysLeft(at: now) }.max() ?? 0
         if authority < warningDays, authority <= own {

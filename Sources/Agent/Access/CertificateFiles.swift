@@ -3,11 +3,11 @@ import NodeRuntime
 import WANLink
 
 /// Files for the agent's user: in a folder that is made if need be, never in the place of others unless that is said.
-struct CertificateFolder {
+package struct CertificateFolder {
     let path: String
 
     /// Makes the folder, readable for its owner only, and gives it to whom the folder above belongs.
-    init(_ path: String) throws(CommandFailure) {
+    package init(_ path: String) throws(CommandFailure) {
         self.path = path
         let manager = FileManager.default
         var missing: [URL] = []
@@ -30,12 +30,12 @@ struct CertificateFolder {
     }
 
     /// Throws when one of the files is there already.
-    static func requireFree(_ paths: [String], remedy: String) throws(CommandFailure) {
+    package static func requireFree(_ paths: [String], remedy: String) throws(CommandFailure) {
         let existing = paths.filter { FileManager.default.fileExists(atPath: $0) }
         guard existing.isEmpty else { throw CommandFailure("\(existing.joined(separator: ", ")) exists; \(remedy)") }
     }
 
-    func write(_ text: String, to path: String, isPrivate: Bool, replacing: Bool) throws(CommandFailure) {
+    package func write(_ text: String, to path: String, isPrivate: Bool, replacing: Bool) throws(CommandFailure) {
         try PrivateFile.write(text, to: path, mode: isPrivate ? 0o600 : 0o644, replacing: replacing)
         PrivateFile.giveToOwnerOfFolder(path)
         print("wrote \(path)")
@@ -43,12 +43,12 @@ struct CertificateFolder {
 }
 
 extension CommandFailure {
-    init(_ error: SecurityError) { self.init(error.description) }
+    package init(_ error: SecurityError) { self.init(error.description) }
 }
 
 /// The hosts that a certificate names, besides the node: for people and other tools; members go by the node's name.
-enum CertificateHosts {
-    static func own(_ configuration: Configuration) -> [String] {
+package enum CertificateHosts {
+    package static func own(_ configuration: Configuration) -> [String] {
         if let advertised = configuration.node.advertiseAddress.flatMap({ PeerAddress($0) }) {
             return [advertised.host]
         }
@@ -58,12 +58,12 @@ enum CertificateHosts {
 }
 
 /// The CA on this machine.
-struct AuthorityFiles {
+package struct AuthorityFiles {
     let files: TLSFiles
 
-    init(_ files: TLSFiles) { self.files = files }
+    package init(_ files: TLSFiles) { self.files = files }
 
-    func load() throws(CommandFailure) -> CertificateAuthority {
+    package func load() throws(CommandFailure) -> CertificateAuthority {
         let key: String
         do { key = try String(contentsOfFile: files.caKey, encoding: .utf8) } catch {
             throw CommandFailure(
@@ -78,7 +78,7 @@ struct AuthorityFiles {
     }
 
     /// The text of `ca.pem`.
-    func trusted() throws(CommandFailure) -> String {
+    package func trusted() throws(CommandFailure) -> String {
         do { return try String(contentsOfFile: files.ca, encoding: .utf8) } catch {
             throw CommandFailure("\(files.ca) cannot be read (\(error.localizedDescription))")
         }

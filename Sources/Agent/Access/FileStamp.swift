@@ -3,7 +3,7 @@ import NodeRuntime
 import WANLink
 
 /// Tells one state of a file from another.
-struct FileStamp: Sendable, Equatable {
+package struct FileStamp: Sendable, Equatable {
     var changed: Date?
     var bytes: UInt64?
     var number: UInt64?

@@ -5,7 +5,7 @@ import WANLink
 
 /// The join tokens that this machine gave out: one file each, with the digest of the secret, never the secret. The command
 /// `wolfscale cert token` adds them, the agent takes them in.
-struct JoinTokenStore: Sendable {
+package struct JoinTokenStore: Sendable {
     struct Entry: Codable, Equatable {
         var digest: String
         var expires: Date
@@ -30,9 +30,9 @@ struct JoinTokenStore: Sendable {
     let folder: String
     private static let oneAtATime = Mutex<Void>(())
 
-    init(folder: String) { self.folder = folder }
+    package init(folder: String) { self.folder = folder }
 
-    func add(_ token: JoinToken, expires: Date, node: String?, now: Date = Date()) throws {
+    package func add(_ token: JoinToken, expires: Date, node: String?, now: Date = Date()) throws {
         prune(now: now)
         guard names().count < Self.entriesMax else {
             throw CommandFailure(

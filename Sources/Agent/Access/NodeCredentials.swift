@@ -1,4 +1,5 @@
 import API
+import APIModel
 import ClusterCore
 import Foundation
 import Logging
@@ -14,9 +15,12 @@ final class NodeCredentials: NodePart {
     let certificates: CertificateReloader?
     let apiCertificates: APICertificateReloader?
     let apiTokens: APITokenSync
+    /// For requests that members pass on to each other's API.
+    nonisolated let passes: MemberPasses
 
     init(_ context: NodeContext) throws {
         self.context = context
+        passes = MemberPasses(own: context.identity.number.rawValue)
         let (configuration, threads, logger) = (context.configuration, context.consensus.threads, context.logger)
         certificates = CertificateReloader(configuration, network: context.network, threads: threads, logger: logger)
         apiCertificates =

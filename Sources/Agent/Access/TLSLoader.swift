@@ -3,9 +3,9 @@ import NodeRuntime
 import WANLink
 
 /// Reads the files for TLS and says which of them is wrong, and how to fix it.
-enum TLSLoader {
+package enum TLSLoader {
     /// What can be used by the node `node` at `now`.
-    static func load(_ files: TLSFiles, node: String, now: Date = Date()) throws(AgentError) -> TLSMaterial {
+    package static func load(_ files: TLSFiles, node: String, now: Date = Date()) throws(AgentError) -> TLSMaterial {
         let material = try read(files)
         if let problem = material.problem(node: node, now: now) {
             throw AgentError("tls.certificate (\(files.certificate)): \(problem)")

@@ -28,7 +28,7 @@ struct APIAssembly {
         settings.members = { [network = node.context.network] member, loop, setup in
             network.openTunnel(to: NodeNumber(member), on: loop, for: .api, initializer: setup) { _, _ in }
         }
-        settings.passes = node.context.passes
+        settings.passes = node.credentials.passes
         settings.requestsPerSecond = configuration.api.rateLimitPerSecond
         if let certificates = node.credentials.apiCertificates {
             (settings.security, settings.trust) = (certificates.security, certificates.trust)

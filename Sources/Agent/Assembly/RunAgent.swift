@@ -12,7 +12,7 @@ import UnixSignals
 import WANLink
 
 /// How a node that has no identity yet gets one. One that has simply goes on.
-enum StartMode: Sendable, Equatable {
+package enum StartMode: Sendable, Equatable {
     /// Makes a new cluster with this node as its first member.
     case bootstrap
     /// Asks the member at `host:port` to be let in; with a token, first for a certificate.
@@ -22,7 +22,7 @@ enum StartMode: Sendable, Equatable {
 }
 
 /// Runs the agent until it is told to stop, or can't go on.
-func runAgent(configuration: Configuration, mode: StartMode) async throws {
+package func runAgent(configuration: Configuration, mode: StartMode) async throws {
     AllocatorTuning.apply()
     ProcessMetrics.begin()
     let logger = Logger(label: "wolfscale")

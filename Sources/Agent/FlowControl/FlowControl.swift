@@ -1,4 +1,4 @@
-import API
+import APIModel
 import ClusterCore
 import Logging
 import NIOCore
@@ -176,7 +176,7 @@ final class FlowControl {
 
 extension CatchUp {
     /// `12,345 entries (512 MB) to go at 11 MB/s, about 46 s`
-    var description: String {
+    package var description: String {
         let rate = bytesPerSecond >= 10 << 20 ? "\(bytesPerSecond >> 20) MB/s" : "\(bytesPerSecond >> 10) KB/s"
         let eta = etaSeconds.map { ", about \(roughTime(seconds: $0))" } ?? ""
         return "\(entriesLeft) entries (\(bytesLeft >> 20) MB) to go at \(rate)\(eta)"

@@ -1,4 +1,5 @@
 import API
+import APIModel
 import ClusterCore
 import Foundation
 import Keeper
@@ -32,7 +33,7 @@ extension Node {
     }
 
     private func hasAPI(_ member: Member) -> Bool {
-        !member.api.isEmpty || context.passes.isLinked(member.number.rawValue)
+        !member.api.isEmpty || credentials.passes.isLinked(member.number.rawValue)
     }
 
     /// Where administration goes: unlike a write it needs no writable database.

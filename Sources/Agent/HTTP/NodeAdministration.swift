@@ -1,4 +1,5 @@
 import API
+import APIModel
 import Backups
 import ClusterCore
 import Foundation

@@ -1,4 +1,4 @@
-import API
+import APIModel
 import Backups
 import Foundation
 import NodeRuntime

@@ -1,4 +1,4 @@
-import API
+import APIModel
 import ClusterCore
 import Logging
 import NIOCore

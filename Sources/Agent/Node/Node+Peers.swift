@@ -1,4 +1,5 @@
 import API
+import APIModel
 import Backups
 import ClusterCore
 import Keeper
@@ -57,6 +58,8 @@ extension Node: PeerNetworkDelegate {
 }
 
 extension Node: NodeSpeaker {
+    func apiKey(for member: NodeNumber) -> String { credentials.passes.key(for: member.rawValue) }
+
     var ownReport: PeerReport {
         let raft = consensus.raft
         var report = PeerReport(
@@ -107,7 +110,7 @@ extension Node: NodeSpeaker {
         if report.siteTakeover == nil { consensus.knowStandby.remove(peer) } else { consensus.knowStandby.insert(peer) }
         story.heard((report.story ?? []) + (report.troubles ?? []))
         story.saw(report, of: peer, at: now)
-        context.passes.received(report.apiKey, from: peer.rawValue, isLinked: report.apiByLink == true)
+        credentials.passes.received(report.apiKey, from: peer.rawValue, isLinked: report.apiByLink == true)
         if let renewed = report.renewedKeys { credentials.learn(renewedKeys: renewed) }
         if let pause = report.pause { context.take(pause) }
         served.heard(report, fromLeader: peer == consensus.raft.leader)

@@ -1,4 +1,4 @@
-import API
+import APIModel
 import Backups
 import ClusterCore
 import Foundation

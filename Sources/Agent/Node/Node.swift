@@ -222,7 +222,7 @@ extension Node: ConsensusObserver {
 
     /// Whose requests the HTTP API takes for a member's.
     private func admitMembers() {
-        context.passes.update(members: Set(consensus.raft.membership.members.map(\.number.rawValue)))
+        credentials.passes.update(members: Set(consensus.raft.membership.members.map(\.number.rawValue)))
     }
 
     /// The log is about to lose everything from `first` on, because the cluster went on without this node. Clients may have been told that

@@ -1,4 +1,5 @@
 import API
+import APIModel
 import ClusterCore
 import Foundation
 import Logging

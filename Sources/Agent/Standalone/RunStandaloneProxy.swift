@@ -9,7 +9,7 @@ import ServiceLifecycle
 import UnixSignals
 
 /// Runs a proxy without a database of its own until it is told to stop.
-func runStandaloneProxy(configuration: Configuration) async throws {
+package func runStandaloneProxy(configuration: Configuration) async throws {
     AllocatorTuning.apply()
     ProcessMetrics.begin()
     let logger = Logger(label: "wolfscale")

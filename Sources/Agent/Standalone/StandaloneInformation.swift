@@ -1,4 +1,5 @@
 import API
+import APIModel
 import NodeRuntime
 import Probes
 import Proxy

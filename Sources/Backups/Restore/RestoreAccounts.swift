@@ -1,4 +1,4 @@
-import API
+import APIModel
 import Foundation
 import Keeper
 import MariaDBClient

@@ -61,7 +61,7 @@ struct LogReplay: Sendable {
         guard FileManager.default.createFile(atPath: path, contents: nil, attributes: [.posixPermissions: 0o600]),
             let file = FileHandle(forWritingAtPath: path)
         else { throw KeeperError.commandFailed("cannot write \(path)") }
-        try file.write(contentsOf: BinlogFile.bytes(of: []).readableBytesView)
+        try file.write(contentsOf: Array(buffer: BinlogFile.bytes(of: [])))
         for part in parts {
             let gtid = part.gtid
             guard var next = places[gtid] else { throw KeeperError.wrongState("the log has no \(gtid)") }
@@ -77,7 +77,7 @@ struct LogReplay: Sendable {
                         } else if entry.kind == .transaction {
                             IdempotentDefinitions.adapted(entry.body) ?? entry.body
                         } else { entry.body }
-                    try file.write(contentsOf: events.readableBytesView)
+                    try file.write(contentsOf: Array(buffer: events))
                     isWhole = entry.kind == .transaction || entry.part == .last
                 }
                 next = batch.last.next

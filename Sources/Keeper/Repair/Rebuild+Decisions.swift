@@ -1,4 +1,3 @@
-import API
 import ClusterCore
 import Logging
 import MariaDBWire

@@ -1,4 +1,4 @@
-import API
+import APIModel
 import ClusterCore
 import WANLink
 
@@ -16,9 +16,6 @@ extension Configuration {
         return api.enabled && path.utf8.count < 104 ? path : nil
     }
 
-    /// What callers on this machine may do without a token; nil: nothing.
-    package var loopbackRole: APIRole? { api.loopbackExempt ? APIRole(rawValue: api.loopbackRole.rawValue) : nil }
-
     /// Where a standalone proxy tells of itself; nil unless it was told to: nothing else of it listens by HTTP.
     package var standaloneAPI: PeerAddress? {
         given.contains("api.bind_address") && api.enabled ? PeerAddress(api.bindAddress) : nil
@@ -30,18 +27,6 @@ extension Configuration {
         return
             "api.tls = true needs a certificate: this node's own (`wolfscale cert init` on the first node, `wolfscale join HOST:PORT "
             + "--token TOKEN` on others), or api.tls_certificate and api.tls_private_key"
-    }
-
-    /// Whom this node believes when it calls another member's API.
-    package var apiTrust: APITrust.Roots {
-        if let ca = api.tlsCA { return .file(ca) }
-        return api.tlsCertificate == nil && usesTLS ? .cluster(tlsFiles.ca) : .system
-    }
-
-    /// Whom this machine's commands believe when they call the agent beside them.
-    package var localAPITrust: APITrust.Roots {
-        guard localAPI?.isLoopback == true, case .some(let own) = api.tlsCertificate else { return apiTrust }
-        return .here(api.tlsCA ?? own)
     }
 
     /// What to say where the API can be overheard; nil when it can't.

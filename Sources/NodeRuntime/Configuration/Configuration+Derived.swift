@@ -1,4 +1,3 @@
-import API
 import ClusterCore
 import Foundation
 import Logging
@@ -130,12 +129,6 @@ extension Configuration {
     package func apiToken() throws(ConfigurationError) -> String? {
         guard let path = api.tokenFile else { return nil }
         return try Configuration.secret(in: path, key: "api.token_file")
-    }
-
-    /// What the node itself takes as the secret that opens everything: not a token of `wolfscale token create`, which may stand in
-    /// `api.token_file` for the commands, and keeps its role.
-    package func apiSecret() throws(ConfigurationError) -> String? {
-        try apiToken().flatMap { IssuedToken($0) == nil ? $0 : nil }
     }
 
     static func secret(in path: String, key: String) throws(ConfigurationError) -> String {

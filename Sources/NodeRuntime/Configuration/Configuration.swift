@@ -135,16 +135,16 @@ package struct Configuration: Sendable, Equatable {
         package var tlsCertificate: String?
         package var tlsPrivateKey: String?
         package var tlsCA: String?
-        var loopbackExempt = true
-        var loopbackRole = LoopbackRole.admin
+        package var loopbackExempt = true
+        package var loopbackRole = LoopbackRole.admin
         package var rateLimitPerSecond = 0
         package var writeTimeoutMs = 10_000
         package var queryTimeoutMs = 30_000
-        var idempotencyHours = 24
+        package var idempotencyHours = 24
     }
 
     /// Those of ``APIRole``, and none.
-    enum LoopbackRole: String, Sendable, CaseIterable { case admin, write, read, monitor, none }
+    package enum LoopbackRole: String, Sendable, CaseIterable { case admin, write, read, monitor, none }
     package enum StaleReads: String, Sendable, CaseIterable { case allow, refuse }
     package enum DatabaseTLS: String, Sendable, CaseIterable { case off, required, verify }
     package struct Proxy: Sendable, Equatable {

@@ -1,4 +1,3 @@
-import API
 import ClusterCore
 import Foundation
 import Logging
@@ -18,8 +17,6 @@ package final class NodeContext {
     package nonisolated let network: PeerNetwork
     package let administration: MembershipAdministration
     package let removedMembers: RemovedMembers
-    /// Between the HTTP APIs of the members.
-    package nonisolated let passes: MemberPasses
     package weak var speaker: (any NodeSpeaker)?
 
     /// What the other members last said of themselves.
@@ -48,7 +45,6 @@ package final class NodeContext {
         removedMembers = RemovedMembers(store: store, logger: logger)
         administration = MembershipAdministration(
             consensus: consensus, identity: identity, removedMembers: removedMembers, logger: logger)
-        passes = MemberPasses(own: identity.number.rawValue)
         loadPause()
     }
 
@@ -126,7 +122,7 @@ package final class NodeContext {
         guard var report = speaker?.ownReport else { return }
         do {
             for member in others {
-                report.apiKey = passes.key(for: member.number.rawValue)
+                report.apiKey = speaker?.apiKey(for: member.number)
                 network.sendControl(PeerMessage.encode(report: try ByteBuffer(json: report)), to: member.number)
                 // It may answer to an old address of this node.
                 if consensus.raft.role == .leader, recentReport(of: member.number) == nil {
@@ -208,6 +204,8 @@ package final class NodeContext {
 @NodeLoop
 package protocol NodeSpeaker: AnyObject, Sendable {
     var ownReport: PeerReport { get }
+    /// For that member's report alone: ``PeerReport/apiKey``.
+    func apiKey(for member: NodeNumber) -> String
     func answer(_ request: PeerRequest) async -> PeerAnswer
 }
 

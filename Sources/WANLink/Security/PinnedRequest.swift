@@ -38,7 +38,8 @@ public enum PinnedRequest {
 
     private static func protect(_ channel: any Channel, _ connection: PeerConnection, _ authority: [UInt8]) throws {
         let trust = TLSContext.Trust.judged { objection(to: $0, authority: authority, now: Date()) }
-        try connection.protect(channel, by: TLSHandler(dialling: nil, with: TLSContext(nil, trusting: trust, from: .v13)))
+        try connection.protect(
+            channel, by: TLSHandler(dialling: nil, with: TLSContext(nil, trusting: trust, from: .v13)))
     }
 
     /// What is wrong with the chain that the other side shows; nil when its authority is the one of the token.

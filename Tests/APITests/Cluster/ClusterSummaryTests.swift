@@ -1,7 +1,7 @@
 import ClusterCore
 import Testing
 
-@testable import API
+@testable import APIModel
 
 @Suite("The first line about a cluster") struct ClusterSummaryTests {
     private func summary(

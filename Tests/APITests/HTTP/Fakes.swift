@@ -1,3 +1,4 @@
+import APIModel
 import AsyncHTTPClient
 import ClusterCore
 import Foundation
@@ -8,6 +9,7 @@ import Logging
 import MariaDBClient
 import NIOCore
 import NIOPosix
+import Probes
 import Synchronization
 
 @testable import API
@@ -58,6 +60,9 @@ final class FakeCluster: ClusterInformation {
         (0..<min(limit, 3)).map { EventRecord(time: "2026-01-02T03:04:05Z", kind: "k\($0)", message: "m") }
     }
     func galeraEndpoints() async -> [EndpointHealth] { state.withLock { $0.endpoints } }
+    func route() async -> NodeRoute? { nil }
+    func metrics() async -> [MetricFamily] { [] }
+    func traffic() async -> [String: MemberTraffic] { [:] }
     func writeRoute() async -> WriteRoute { state.withLock { $0.route } }
     func waitForWrite(gtid: GTID?) async -> LSN? {
         state.withLock { state in
@@ -70,6 +75,11 @@ final class FakeCluster: ClusterInformation {
             defer { state.nextID += 1 }
             return state.nextID
         }
+    }
+    func nextIDs(_ count: Int) async throws -> [UInt64] {
+        var ids: [UInt64] = []
+        for _ in 0..<count { ids.append(try await nextID()) }
+        return ids
     }
     func readPlaces() async -> ReadPlaces { state.withLock { $0.places } }
     func holdsLease() async -> Bool { state.withLock { $0.holdsLease } }
@@ -168,4 +178,61 @@ extension APIAnswer {
         try JSONDecoder().decode(type, from: Data(body.readableBytesView))
     }
     var problem: Problem { get throws { try decoded(Problem.self) } }
+}
+
+/// What no test of the API asks for.
+extension FakeAdministration {
+    func rebuild(id: String, _ request: RebuildRequest) async throws(AdministrationError) -> MemberStatus {
+        throw .refused(reason: "this node has no database")
+    }
+
+    func changeRole(
+        id: String, _ request: RoleChangeRequest
+    ) async throws(AdministrationError) -> MembershipChange { throw .refused(reason: "this node has no members") }
+
+    func renewCertificate(
+        _ request: CertificateRenewalRequest
+    ) async throws(AdministrationError) -> RenewedCertificate { throw .refused(reason: "this node has no certificate") }
+
+    func pause(_ request: PauseRequest) async throws(AdministrationError) -> PauseResult {
+        throw .refused(reason: "this node has no database")
+    }
+
+    func recover(_ request: RecoveryRequest) async throws(AdministrationError) -> RecoveryPlan {
+        throw .refused(reason: "this node has no database")
+    }
+
+    func verify(_ request: VerificationRequest) async throws(AdministrationError) -> VerificationStatus {
+        throw .refused(reason: "this node has no database")
+    }
+
+    func stopVerification() async throws(AdministrationError) -> VerificationStatus {
+        throw .refused(reason: "this node has no database")
+    }
+
+    func importData(_ request: ImportRequest) async throws(AdministrationError) -> ImportStatus {
+        throw .refused(reason: "this node has no database")
+    }
+
+    func makeRestoreAccount(
+        _ request: RestoreAccountRequest
+    ) async throws(AdministrationError) -> RestoreAccount {
+        throw .refused(reason: "this node has no database")
+    }
+
+    func backUp() async throws(AdministrationError) -> BackupStatus {
+        throw .refused(reason: "this node has no database")
+    }
+
+    func retryBridge(_ request: BridgeRetryRequest) async throws(AdministrationError) -> BridgeRetry {
+        throw .refused(reason: "this node bridges no Galera cluster")
+    }
+
+    func reloadSite(_ request: SiteReloadRequest) async throws(AdministrationError) -> SiteReloadStatus {
+        throw .refused(reason: "this node bridges no Galera cluster")
+    }
+
+    func siteReload() async throws(AdministrationError) -> SiteReloadStatus {
+        throw .refused(reason: "this node bridges no Galera cluster")
+    }
 }

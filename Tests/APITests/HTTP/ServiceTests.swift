@@ -1,3 +1,4 @@
+import APIModel
 import AsyncHTTPClient
 import ClusterCore
 import Foundation

@@ -1,3 +1,4 @@
+import APIModel
 import AsyncHTTPClient
 import Foundation
 import HTTPTypes
@@ -23,7 +24,7 @@ import Testing
             #expect(try await get("https://localhost:\(port)/health", ca) == 200)
             await #expect(throws: (any Error).self) { try await get("https://localhost:\(port)/health", system) }
             await #expect(throws: (any Error).self) {
-                try await get("http://localhost:\(port)/health", nil as APITrust?)
+                try await get("http://localhost:\(port)/health", nil)
             }
             // The certificate names localhost and no address.
             await #expect(throws: (any Error).self) { try await get("https://127.0.0.1:\(port)/health", ca) }
@@ -51,11 +52,13 @@ import Testing
         configuration.security = try APISecurity(certificate: files.certificate, privateKey: files.key)
         let ca = files.ca
         try await withService(configuration, FakeCluster()) { port in
-            var old = try APITrust(.file(ca)).current
+            var old = TLSConfiguration.makeClientConfiguration()
+            old.trustRoots = .file(ca)
             (old.minimumTLSVersion, old.maximumTLSVersion) = (.tlsv1, .tlsv11)
             await #expect(throws: (any Error).self) { try await get("https://localhost:\(port)/health", old) }
             old.maximumTLSVersion = .tlsv12
-            #expect(try await get("https://localhost:\(port)/health", old) == 200)
+            let status = try await get("https://localhost:\(port)/health", old)
+            #expect(status == 200)
         }
     }
 
@@ -92,10 +95,14 @@ import Testing
     }
 
     private func get(_ url: String, _ trust: APITrust?) async throws -> Int {
-        try await get(url, trust?.current)
+        let caller = APICaller(trust: trust, connectTimeout: .seconds(60))
+        let request = APICaller.Request("GET", "/health", headers: [:])
+        return Int(
+            try await caller.call(request, at: .url(url), timeout: .seconds(60), bytesMax: 1 << 20).head.status.code)
     }
 
-    private func get(_ url: String, _ tls: TLSConfiguration?) async throws -> Int {
+    /// By another implementation of TLS.
+    private func get(_ url: String, _ tls: TLSConfiguration) async throws -> Int {
         var request = HTTPClientRequest(url: url)
         request.tlsConfiguration = tls
         var configuration = HTTPClient.Configuration()

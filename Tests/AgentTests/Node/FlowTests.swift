@@ -1,4 +1,5 @@
 import API
+import APIModel
 import ClusterCore
 import NIOCore
 import ReplicatedLog
@@ -118,19 +119,6 @@ import WANLink
         let parts = RaftMessageCodec.encodeAppend(append, batches: [[batch.bytes]])
         let expanded = try AppendCompression(codec: .lz4).expand(parts, bytesMax: 1 << 19, groups: true)
         #expect(expanded.reduce(0) { $0 + $1.readableBytes } == parts.reduce(0) { $0 + $1.readableBytes })
-    }
-
-    @Test func progressReadsWell() {
-        let catchUp = CatchUp(
-            entriesLeft: 12_345, bytesLeft: 512 << 20, bytesPerSecond: 11 << 20, etaSeconds: 46.2,
-            bytesAtBegin: 1_024 << 20)
-        #expect(
-            LinksReport.progress(catchUp)
-                == "[##########          ] 50 %, 12345 entries (512 MB) to go at 11 MB/s, about 47 s")
-        let link = LinkRecord(
-            peer: "far", state: .up, rttMS: 80.5, compression: "zstd", level: 7, congestion: "bbr", streams: 4,
-            bytesRaw: 100 << 20, bytesWire: 25 << 20)
-        #expect(LinksReport.line(link) == "far: up, 80.5 ms, 4 streams, bbr, zstd level 7, sent 100 MB as 25 MB")
     }
 
     @Test func whatIsSentTwiceIsCounted() throws {

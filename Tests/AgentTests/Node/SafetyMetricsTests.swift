@@ -1,4 +1,5 @@
 import API
+import APIModel
 import Foundation
 import Probes
 import Testing

@@ -76,4 +76,12 @@ import Testing
             #expect(try configuration.apiSecret() == "a plain secret")
         }
     }
+
+    @Test func whomCallersOfTheAPIBelieve() throws {
+        let read = { try ConfigurationReader.read(text: "[node]\nid = \"a\"\n[api]\n" + $0) }
+        let own = try read("tls_certificate = \"/c.pem\"\ntls_private_key = \"/c.key\"\ntls_ca = \"/ca.pem\"\n")
+        #expect(own.apiTrust == .file("/ca.pem") && own.localAPITrust == .here("/ca.pem"))
+        let made = try read("tls = true\n[tls]\nca = \"/ca.pem\"\ncertificate = \"/n.pem\"\nprivate_key = \"/n.key\"\n")
+        #expect(made.apiTrust == .cluster("/ca.pem") && made.localAPITrust == .cluster("/ca.pem"))
+    }
 }

@@ -87,14 +87,4 @@ import WANLink
         }
         #expect(admitted == 1)
     }
-
-    @Test(
-        arguments: [
-            ("90s", 90), ("30m", 1_800), ("1h", 3_600), ("7d", 604_800), ("8d", nil), ("0s", nil), ("-1h", nil),
-            ("h", nil),
-            ("", nil), ("1", nil), ("99999999999999999999s", nil), ("9223372036854775807d", nil),
-        ] as [(String, Int?)])
-    func timesAreRead(text: String, seconds: Int?) {
-        #expect(DurationArgument.seconds(text, atMost: 7 * 86_400) == seconds)
-    }
 }

@@ -1,4 +1,3 @@
-import API
 import ClusterCore
 import Testing
 
@@ -45,7 +44,7 @@ import Testing
         #expect(try read("[api]\nbind_address = \"127.0.0.1:8080\"\n").apiExposure == nil)
         #expect(try read("[api]\nenabled = false\n").apiExposure == nil)
         let own = try read("[api]\ntls_certificate = \"/c.pem\"\ntls_private_key = \"/c.key\"\ntls_ca = \"/ca.pem\"\n")
-        #expect(own.apiExposure == nil && own.apiTrust == .file("/ca.pem") && own.localAPITrust == .here("/ca.pem"))
+        #expect(own.apiExposure == nil)
         #expect(own.advertisedAPI.hasPrefix("https://") && own.advertisedAPI.hasSuffix(":8080"))
     }
 
@@ -56,7 +55,6 @@ import Testing
         let made = try read(
             "[api]\ntls = true\n[tls]\nca = \"/ca.pem\"\ncertificate = \"/n.pem\"\nprivate_key = \"/n.key\"\n")
         #expect(made.apiCertificateProblem == nil && made.apiCertificate?.certificate == "/n.pem")
-        #expect(made.apiTrust == .cluster("/ca.pem") && made.localAPITrust == .cluster("/ca.pem"))
     }
 
     @Test func aWitnessNeedsNoDatabase() throws {

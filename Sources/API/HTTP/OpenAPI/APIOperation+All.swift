@@ -1,3 +1,5 @@
+import APIModel
+
 extension APIOperation {
     static let all: [APIOperation] = health + status + console + data + administration
 

@@ -1,3 +1,5 @@
+import APIModel
+
 /// The JSON schemas of bodies and answers, by name, as JSON text.
 enum OpenAPISchemas {
     static let all: [(name: String, text: String)] = problems + writes + queries + cluster

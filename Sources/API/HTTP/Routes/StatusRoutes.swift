@@ -1,3 +1,4 @@
+import APIModel
 import Hummingbird
 
 /// What this node and its cluster are: `GET /status`, `/cluster`, `/cluster/nodes`, `/cluster/route`, `/events`.

@@ -1,3 +1,4 @@
+import APIModel
 import Probes
 
 /// What a standalone proxy tells of itself by ``StandaloneAPI``. All of it must answer at once.

@@ -1,0 +1,166 @@
+import APIModel
+import ArgumentParser
+import Backups
+import ClusterCore
+import Foundation
+import Logging
+import MariaDBClient
+import NodeRuntime
+
+struct BackupCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "backup", abstract: "Make, list, check and delete backups.",
+        discussion: "Set backup.destination on all members first. They then make backups by themselves.",
+        subcommands: [Now.self, List.self, Check.self, Delete.self])
+
+    struct Now: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(commandName: "now", abstract: "Copy the data now.")
+
+        @OptionGroup var options: ConfigurationOptions
+        @Flag(help: "Print the backups' status as JSON in the end, and nothing else.") var json = false
+
+        func run() async throws {
+            let api = try LocalAPI(options.load())
+            let before = try api.decode(BackupStatus.self, from: try await api.send(.post, "/backup"))
+            if !json { print("\(before.member) makes the backup; it goes on if you interrupt this command") }
+            let asked = ContinuousClock.now
+            var hasBegun = false
+            while true {
+                try await Task.sleep(for: .milliseconds(500))
+                let status = try api.decode(NodeStatus.self, from: try await api.send(.get, "/status")).backup
+                if let status, let copy = status.lastCopy, copy != before.lastCopy {
+                    if json { return try status.printAsJSON() }
+                    return print("\(copy) is complete")
+                }
+                if status?.copyingMB != nil { hasBegun = true }
+                // While the copy is being made, other failures pass.
+                if status?.copyingMB == nil, let failure = status?.failure,
+                    Self.counts(failure, before: before.failure, hasBegun: hasBegun, after: .now - asked)
+                {
+                    throw CommandFailure(failure)
+                }
+                if !hasBegun, ContinuousClock.now - asked > .seconds(60) {
+                    throw CommandFailure("no member has begun; see the log of \(before.member)")
+                }
+            }
+        }
+
+        /// What was wrong before may have been put right: it counts only if it stays.
+        static func counts(_ failure: String, before: String?, hasBegun: Bool, after waited: Duration) -> Bool {
+            hasBegun || failure != before || waited > .seconds(15)
+        }
+    }
+
+    struct List: ParsableCommand {
+        static let configuration = CommandConfiguration(commandName: "list", abstract: "List the backups.")
+
+        @OptionGroup var options: ConfigurationOptions
+        @Flag(help: "One JSON object a line.") var json = false
+
+        func run() throws {
+            let catalog = try options.load().openCatalog()
+            let (copies, intervals) = try BackupCommand.explained {
+                (try catalog.copies(), try RestorableInterval.all(in: catalog))
+            }
+            let usable = intervals.flatMap { interval in interval.chain.copies.map { ($0.id, interval) } }
+            if json {
+                for copy in copies { try ListedBackup(copy, usable.first { $0.0 == copy.id }?.1).printAsJSON() }
+                return
+            }
+            guard !copies.isEmpty else { return print("there are no backups yet") }
+            var table = TextTable(["ID (UTC)", "DATA MB", "STORED MB", "MARIADB", "MADE BY"], rightAligned: [1, 2])
+            for copy in copies {
+                table.add([
+                    copy.id, "\(copy.dataBytes >> 20)", "\(copy.storedBytes >> 20)", copy.version, copy.node,
+                ])
+            }
+            print(table.render())
+            for (index, interval) in intervals.reversed().enumerated() {
+                let moments = "\(Moment.show(interval.since)) until \(Moment.show(interval.until))"
+                print(index == 0 ? "\nYou can restore any moment since \(moments)" : "and any since \(moments)")
+            }
+            let lost = copies.map(\.id).filter { id in !usable.contains { $0.0 == id } }
+            if !lost.isEmpty {
+                print(
+                    "These backups cannot be restored, because a part of the log is missing: \(lost.joined(separator: ", ")). You can delete them"
+                )
+            }
+        }
+    }
+
+    /// For scripts. The record itself belongs to the store.
+    private struct ListedBackup: Encodable {
+        var id, since, version, node: String
+        /// The last moment that can be restored from it; nil when none can.
+        var until: String?
+        var dataBytes, storedBytes: UInt64
+
+        enum CodingKeys: String, CodingKey {
+            case id, since, until, version, node
+            case dataBytes = "data_bytes"
+            case storedBytes = "stored_bytes"
+        }
+
+        init(_ copy: BackupRecord, _ interval: RestorableInterval?) {
+            until = interval?.until.formatted(.iso8601)
+            (id, since, version, node) = (copy.id, copy.since, copy.version, copy.node)
+            (dataBytes, storedBytes) = (copy.dataBytes, copy.storedBytes)
+        }
+    }
+
+    struct Delete: ParsableCommand {
+        static let configuration = CommandConfiguration(commandName: "delete", abstract: "Delete a backup.")
+
+        @OptionGroup var options: ConfigurationOptions
+        @Argument(help: "Its ID, as `wolfscale backup list` shows it.") var id: String
+        @Flag(help: "Even the last one.") var yes = false
+        @Flag(help: "Print what was deleted as JSON.") var json = false
+
+        func run() throws {
+            let catalog = try options.load().openCatalog()
+            try BackupCommand.explained { try catalog.delete(id, evenTheLast: yes) }
+            if json { return try ["deleted": id].printAsJSON() }
+            print("deleted \(id)")
+        }
+    }
+
+    struct Check: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "check", abstract: "Restore the newest backup into a scratch server, and look at its tables.",
+            discussion: "Needs as much free space as the database takes. Everything is removed afterwards.")
+
+        @OptionGroup var options: ConfigurationOptions
+        @Option(
+            help: ArgumentHelp(
+                "Where the scratch server goes; beside node.data_dir if not given.", valueName: "directory"))
+        var directory: PathArgument?
+        @Flag(help: "Print the result as JSON, and nothing else.") var json = false
+
+        func run() async throws {
+            let configuration = try options.load()
+            let catalog = try configuration.openCatalog()
+            let parent = directory?.path ?? configuration.node.dataDirectory + ".check"
+            let server = ScratchServer(in: parent)
+            defer { server.remove() }
+            StandardErrorLog.bootstrap(level: .error, format: .text)
+            let check = BackupCheck(
+                catalog: catalog, server: server, configuration: configuration, logger: Logger(label: "wolfscale"))
+            do {
+                let result = try await check.run { [json] text in if !json { print(text) } }
+                if json { return try result.printAsJSON() }
+                let compared = result.compared > 0 ? "; \(result.compared) compared with this host's" : ""
+                print("the backup is good: \(result.tables) tables, to \(result.position)\(compared)")
+            } catch let error as CommandFailure { throw error } catch {
+                throw CommandFailure("the backup could not be restored: \(error)")
+            }
+        }
+    }
+
+    static func explained<T>(_ body: () throws -> T) throws -> T {
+        do { return try body() } catch { throw CommandFailure("\(error)") }
+    }
+}
+
+extension Configuration {
+    fileprivate func openCatalog() throws -> BackupCatalog { try BackupCommand.explained { try openBackups() } }
+}

@@ -1,0 +1,176 @@
+import APIModel
+import ArgumentParser
+import Foundation
+import NodeRuntime
+
+struct ImportCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "import", abstract: "Move the data of a running MariaDB server, or Galera node, into the cluster.",
+        discussion: """
+            `start` copies the data and then follows the source, while its clients go on. `finish` compares the rows, closes the source \
+            for writes, and takes over its last transaction; that takes seconds. Then connect the clients to the cluster.
+            """,
+        subcommands: [Start.self, Status.self, Finish.self, Abort.self])
+
+    struct Start: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "start", abstract: "Begin to copy, and then follow the source.",
+            discussion: """
+                The cluster must not have databases of the same names. Do not write to the imported databases in the cluster before the \
+                import is finished. Without --databases, accounts are taken over as well.
+                """)
+
+        @OptionGroup var options: ConfigurationOptions
+        @Option(help: ArgumentHelp("The source.", valueName: "host:port")) var from: String
+        @Option(help: "An account there that has all privileges.") var user: String
+        @Option(help: "A file with its password.") var passwordFile: String?
+        @Option(help: ArgumentHelp("Import only these databases, separated by commas.", valueName: "a,b"))
+        var databases: String?
+        @Flag(help: "Encrypt the connections to the source.") var tls = false
+        @Flag(help: "Print the import's status as JSON in the end, and nothing else.") var json = false
+
+        func run() async throws {
+            let api = try LocalAPI(options.load())
+            var password: String?
+            if let passwordFile {
+                do { password = try String(contentsOfFile: passwordFile, encoding: .utf8) } catch {
+                    throw CommandFailure("cannot read \(passwordFile): \(error.localizedDescription)")
+                }
+            }
+            let names = databases?.split(separator: ",").map { $0.trimmingCharacters(in: .whitespaces) }
+            let request = ImportRequest(
+                .start, from: from, user: user, password: password?.trimmingCharacters(in: .newlines), usesTLS: tls,
+                databases: names)
+            _ = try await ImportCommand.ask(request, api, timeout: .seconds(60))
+            if !json { print("the import has begun; it goes on if you interrupt this command") }
+            let status = try await ImportCommand.follow(api, silently: json) {
+                $0.phase == .following && $0.behindSeconds == nil
+            }
+            if json { return try status.printAsJSON() }
+            for note in status.notes { print(note) }
+            print("the cluster has everything, and follows the source. `wolfscale import finish` ends the import")
+        }
+    }
+
+    struct Status: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(commandName: "status", abstract: "Show how far the import is.")
+
+        @OptionGroup var options: ConfigurationOptions
+        @Flag(help: "Print the API's JSON as it is.") var json = false
+
+        func run() async throws {
+            let api = try LocalAPI(options.load())
+            let body = try await api.send(.get, "/cluster/import", timeout: .seconds(20))
+            if json { return body.printAsIs() }
+            let status = try api.decode(ImportStatus.self, from: body)
+            guard status.phase != .none else { return print("there is no import") }
+            print("from \(status.from ?? "?"): \(status.phase.rawValue)")
+            if status.phase != .finished { print(status.description) }
+            if let position = status.position, !position.isEmpty {
+                print(
+                    "imported through GTID \(position); the source is at \(status.sourcePosition ?? "?")")
+            }
+            for note in status.notes { print(note) }
+            if let failure = status.failure { print("problem: \(failure)") }
+        }
+    }
+
+    struct Finish: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "finish", abstract: "Close the source for writes, and take over its last transaction.",
+            discussion: """
+                The rows are compared first, while clients go on. If they differ, or the last transactions take too long, the source goes \
+                on as before.
+                """)
+
+        @OptionGroup var options: ConfigurationOptions
+        @Flag(help: "Do not compare the rows first.") var skipComparison = false
+        @Flag(help: "Do not ask.") var yes = false
+        @Flag(help: "Print the import's status as JSON in the end, and nothing else.") var json = false
+
+        func run() async throws {
+            let api = try LocalAPI(options.load())
+            let status = try await ImportCommand.status(api)
+            if !yes { try Confirmation.ask("\(status.from ?? "The source") will take no more writes.") }
+            _ = try await ImportCommand.ask(ImportRequest(.finish, skipComparison: skipComparison), api)
+            let end = try await ImportCommand.follow(api, failing: true, silently: json) { $0.phase == .finished }
+            if json { return try end.printAsJSON() }
+            for note in end.notes { print(note) }
+            print(
+                """
+                the import is finished, and \(status.from ?? "the source") is read-only. Connect the clients to the cluster.
+                Stop the old server, or put read_only into its configuration: it takes writes again after a restart
+                """)
+        }
+    }
+
+    struct Abort: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "abort", abstract: "End the import, and remove from the cluster what was copied.")
+
+        @OptionGroup var options: ConfigurationOptions
+        @Flag(help: "Keep the databases that were copied.") var keepData = false
+        @Flag(help: "Do not ask.") var yes = false
+        @Flag(help: "Print the API's JSON.") var json = false
+
+        func run() async throws {
+            let api = try LocalAPI(options.load())
+            if !yes, !keepData {
+                try Confirmation.ask(
+                    "This deletes the imported databases from the cluster. The source keeps its data.")
+            }
+            let status = try await ImportCommand.ask(
+                ImportRequest(.abort, keepData: keepData), api, timeout: .seconds(60))
+            if json { return try status.printAsJSON() }
+            for note in status.notes { print(note) }
+            print("the import is over")
+        }
+    }
+
+    // MARK: The conversation
+
+    private static func ask(
+        _ request: ImportRequest, _ api: LocalAPI, timeout: Duration = .seconds(20)
+    ) async throws -> ImportStatus {
+        try api.decode(
+            ImportStatus.self, from: try await api.send(.post, "/cluster/import", body: request, timeout: timeout))
+    }
+
+    private static func status(_ api: LocalAPI) async throws -> ImportStatus {
+        try api.decode(ImportStatus.self, from: try await api.send(.get, "/cluster/import", timeout: .seconds(20)))
+    }
+
+    /// Shows each step until `isDone`.
+    private static func follow(
+        _ api: LocalAPI, failing: Bool = false, silently: Bool, until isDone: (ImportStatus) -> Bool
+    ) async throws -> ImportStatus {
+        var said = ""
+        while true {
+            try await Task.sleep(for: .milliseconds(500))
+            let status: ImportStatus
+            do { status = try await self.status(api) } catch {
+                // The leader may be changing.
+                if !silently, said != "\(error)" { print("waiting: \(error)") }
+                said = "\(error)"
+                continue
+            }
+            if isDone(status) { return status }
+            if status.phase == .none { throw CommandFailure("somebody has aborted the import") }
+            if failing, status.isFinishing != true, let failure = status.failure { throw CommandFailure(failure) }
+            let text = status.failure.map { "problem: \($0)" } ?? status.description
+            if !silently, text != said { print(text) }
+            said = text
+        }
+    }
+}
+
+extension ImportStatus {
+    fileprivate var description: String {
+        var text = step ?? "waiting for the leader to begin"
+        if phase == .copying, let copiedMB, let totalMB {
+            text += ": \(copiedMB) MB" + (copiedMB < totalMB ? " of about \(totalMB)" : " so far")
+        }
+        if let behindSeconds { text += ", \(Int(behindSeconds.rounded(.up))) s behind" }
+        return text
+    }
+}

@@ -1,0 +1,101 @@
+import APIModel
+import ArgumentParser
+import ClusterCore
+import Foundation
+import Keeper
+import NodeRuntime
+
+struct MembersCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "members", abstract: "List the cluster's members, change their roles, or remove one.",
+        subcommands: [List.self, ChangeRole.self, Remove.self], defaultSubcommand: List.self)
+
+    struct List: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(commandName: "list", abstract: "List the members.")
+
+        @OptionGroup var options: ConfigurationOptions
+        @Flag(help: "Print the API's JSON as it is.") var json = false
+
+        func run() async throws {
+            let api = try LocalAPI(options.load())
+            let body = try await api.send(.get, "/cluster")
+            if json { return body.printAsIs() }
+            print(MembersReport.render(try api.decode(ClusterStatus.self, from: body)))
+        }
+    }
+
+    struct ChangeRole: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "role", abstract: "Make a learner a voter, or a voter a learner.",
+            discussion: "A new voter votes when it has caught up. Its database and its data stay as they are.")
+
+        @OptionGroup var options: ConfigurationOptions
+        @Argument(help: "The member's node.id.") var id: String
+        @Argument(help: "voter or learner.") var role: String
+        @Flag(help: "Print the API's JSON as it is.") var json = false
+
+        func run() async throws {
+            guard let role = Role(rawValue: role) else { throw ValidationError("\(role): voter or learner") }
+            guard let name = id.addingPercentEncoding(withAllowedCharacters: .urlPathAllowed) else {
+                throw CommandFailure("\(id) is not the name of a member")
+            }
+            let api = try LocalAPI(options.load())
+            let body = try await api.send(
+                .post, "/cluster/members/\(name)/role", body: RoleChangeRequest(role: role), timeout: .seconds(30))
+            if json { return body.printAsIs() }
+            let member = try api.decode(MembershipChange.self, from: body).member
+            print(
+                member.promoteTo == nil
+                    ? "\(member.id) is a \(member.role.rawValue) now" : "\(member.id) votes as soon as it has caught up"
+            )
+        }
+    }
+
+    struct Remove: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "remove", abstract: "Remove a member from the cluster.",
+            discussion: "Its data stays where it is. To come back it must join anew with an empty data directory.")
+
+        @OptionGroup var options: ConfigurationOptions
+        @Argument(help: "The member's node.id.") var id: String
+        @Flag(help: "Do not ask.") var yes = false
+        @Flag(help: "Print the API's JSON as it is.") var json = false
+
+        func run() async throws {
+            let api = try LocalAPI(options.load())
+            guard let name = id.addingPercentEncoding(withAllowedCharacters: .urlPathAllowed) else {
+                throw CommandFailure("\(id) is not the name of a member")
+            }
+            if !yes { try Confirmation.askAtTerminal("\(id) will be removed, and its certificate be invalid.") }
+            let body = try await api.send(.delete, "/cluster/members/\(name)", timeout: .seconds(30))
+            if json { return body.printAsIs() }
+            let change = try api.decode(MembershipChange.self, from: body)
+            print("removed \(change.member.id) (member \(change.member.number)), as entry \(change.lsn)")
+        }
+    }
+}
+
+/// The members for people.
+enum MembersReport {
+    static func render(_ cluster: ClusterStatus) -> String {
+        var table = TextTable(
+            ["MEMBER", "NO", "ROLE", "STATE", "SITE", "ADDRESS", "API", "MATCH", "APPLIED", "LAST CONTACT"],
+            rightAligned: [1, 7, 8, 9])
+        for member in cluster.members {
+            let leads = member.id == cluster.leaderID
+            table.add([
+                member.id, "\(member.number)", leads ? "leader" : member.role.rawValue, member.state.rawValue,
+                member.site.isEmpty ? "-" : member.site, member.address, member.api.isEmpty ? "-" : member.api,
+                member.matchLSN.map { "\($0)" } ?? "-", member.appliedLSN.map { "\($0)" } ?? "-",
+                member.lastContactMS.map { "\($0) ms" } ?? "-",
+            ])
+        }
+        let conditions = cluster.members.compactMap { member in
+            let copy = member.rebuild.map { (member.condition.map { $0.reason + "; " } ?? "") + $0.description }
+            return (copy ?? member.condition?.sentence).map { "\(member.id): \($0)\n" }
+        }
+        let leader = cluster.leaderID.map { "leader \($0)" } ?? "no leader known"
+        return cluster.summary + (cluster.sites.map { "\n" + $0 } ?? "") + "\n\n" + conditions.joined() + table.render()
+            + "\n\(leader), term \(cluster.term)"
+    }
+}

@@ -1,0 +1,121 @@
+import APIModel
+import ClusterCore
+import Foundation
+import NodeRuntime
+import Probes
+
+/// What a host and its cluster lack for real data, each with its remedy. docs/production.md has the same list with more words.
+struct ProductionChecks {
+    let configuration: Configuration
+    var memoryBytes = ProcessInfo.processInfo.physicalMemory
+
+    init(_ configuration: Configuration) { self.configuration = configuration }
+
+    func run() async -> [Check] { memory() + disk() + backups() + authority() + (await cluster()) }
+
+    // MARK: This host
+
+    /// Nobody knows what else needs memory here; but a server with a fraction of it reads from the disk what it could have kept.
+    func memory() -> [Check] {
+        guard configuration.node.role.hasDatabase, configuration.database.managed else { return [] }
+        let text = ServerOptions.value(of: "innodb_buffer_pool_size", in: configuration.database.serverOptions)
+        guard let bytes = text.map(Self.bytes) ?? 128 << 20 else { return [] }
+        let (used, all) = ("\(bytes >> 20) MB", "\(memoryBytes >> 20) MB")
+        if bytes >= memoryBytes / 8 * 7 {
+            return [
+                Check(
+                    "memory", .warning,
+                    "InnoDB may take \(used) of this host's \(all): the kernel may kill the database. Lower innodb_buffer_pool_size in database.server_options"
+                )
+            ]
+        }
+        guard bytes < memoryBytes / 4 else { return [Check("memory", .ok, "InnoDB may take \(used) of \(all)")] }
+        return [
+            Check(
+                "memory", .warning,
+                "InnoDB takes only \(used) of this host's \(all). If little else runs here, add \"innodb_buffer_pool_size=\(memoryBytes >> 21)M\" to database.server_options"
+            )
+        ]
+    }
+
+    /// What an option says, as `8G`; nil for nonsense, which the server itself refuses.
+    private static func bytes(_ text: String) -> UInt64? {
+        let shift = ["K": 10, "M": 20, "G": 30, "T": 40][text.suffix(1).uppercased()]
+        return UInt64(shift == nil ? text : String(text.dropLast())).map { $0 << (shift ?? 0) }
+    }
+
+    private func disk() -> [Check] {
+        let disk: DiskSpace
+        do { disk = try DiskSpace(of: configuration.node.dataDirectory) } catch {
+            return [Check("disk", .warning, "the disk was not looked at: \(error)")]
+        }
+        let wanted = UInt64(configuration.wal.maxSizeMB) << 20
+        let isEnough = disk.totalBytes > wanted * 2
+        return [
+            Check(
+                "disk", isEnough ? .ok : .warning,
+                "the disk of \(configuration.node.dataDirectory) has \(disk.totalBytes >> 30) GB"
+                    + (isEnough
+                        ? ""
+                        : ", and the log alone may take \(wanted >> 30) GB: use a larger disk, or lower wal.max_size_mb")
+            )
+        ]
+    }
+
+    private func backups() -> [Check] {
+        guard configuration.node.role.hasDatabase, configuration.replication.mode == .quorum else { return [] }
+        guard let destination = configuration.backup.destination else {
+            return [Check("backups", .warning, "there are no backups: set backup.destination")]
+        }
+        guard configuration.backup.encryptionKeyFile != nil || configuration.node.encryptionKeyFile != nil else {
+            return [Check("backups", .warning, "backups are not encrypted: set backup.encryption_key_file")]
+        }
+        return [Check("backups", .ok, "backups go to \(destination); keep a copy of their key elsewhere")]
+    }
+
+    private func authority() -> [Check] {
+        let key = configuration.tlsFiles.caKey
+        guard FileManager.default.fileExists(atPath: key) else { return [] }
+        return [Check("ca.key", .ok, "\(key) is here; keep a copy elsewhere, since no host can be added without it")]
+    }
+
+    // MARK: The cluster
+
+    private func cluster() async -> [Check] {
+        do throws(CommandFailure) {
+            let api = try LocalAPI(configuration)
+            let members = try api.decode([MemberStatus].self, from: await api.send(.get, "/cluster/nodes"))
+            let metrics = String(decoding: try await api.send(.get, "/metrics"), as: UTF8.self)
+            return (configuration.replication.mode == .quorum ? [hosts(members)] : []) + [monitoring(metrics)]
+        } catch {
+            return [Check("cluster", .warning, "the cluster was not looked at: \(error.description)")]
+        }
+    }
+
+    func hosts(_ members: [MemberStatus]) -> Check {
+        let voters = members.filter { $0.role.votes }
+        guard voters.count > 2 else {
+            return Check(
+                "hosts", .warning,
+                "\(voters.count == 1 ? "one host votes" : "two hosts vote"), so the cluster can lose none: add hosts until there are three. The last may be a witness"
+            )
+        }
+        let away = members.filter { $0.state != .active }.map(\.id)
+        guard away.isEmpty else {
+            return Check("hosts", .warning, "not active: \(away.joined(separator: ", ")); see `wolfscale members`")
+        }
+        return Check("hosts", .ok, "\(voters.count) hosts vote, and all are active")
+    }
+
+    /// Prometheus asks every few seconds.
+    func monitoring(_ metrics: String) -> Check {
+        let requests = metrics.split(separator: "\n")
+            .filter { $0.hasPrefix("wolfscale_api_requests_total{") && $0.contains(#"route="/metrics""#) }
+            .compactMap { $0.split(separator: " ").last.flatMap { Double($0) } }.reduce(0, +)
+        guard requests < 10 else { return Check("alerts", .ok, "somebody reads the metrics") }
+        return Check(
+            "alerts", .warning,
+            "no monitoring has read the metrics since the agent started, so nobody is alerted when a host fails. To set it up, see /usr/share/doc/wolfscale/docs/METRICS.md"
+        )
+    }
+}

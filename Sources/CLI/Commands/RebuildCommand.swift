@@ -1,0 +1,66 @@
+import APIModel
+import ArgumentParser
+import ClusterCore
+import Foundation
+import Keeper
+import NodeRuntime
+
+struct RebuildCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "rebuild", abstract: "Replace a member's database by a copy of another member's.",
+        discussion: """
+            The member's own data is removed once the copy follows the log. Writes go on meanwhile. Interrupting this command does \
+            not stop the copy.
+            """)
+
+    @OptionGroup var options: ConfigurationOptions
+    @Argument(help: "The member's node.id.") var node: String
+    @Option(help: "The node.id of the member to copy; the nearest good follower if not given.") var from: String?
+    @Option(help: "The highest rate of the transfer, in MB a second.") var rate: Double?
+    @Flag(help: "Do not wait until the copy is in place.") var noWait = false
+    @Flag(help: "Do not ask.") var yes = false
+    @Flag(help: "Print the member as JSON in the end, and nothing else.") var json = false
+
+    func run() async throws {
+        let api = try LocalAPI(options.load())
+        guard let name = node.addingPercentEncoding(withAllowedCharacters: .urlPathAllowed) else {
+            throw CommandFailure("\(node) is not the name of a member")
+        }
+        if !yes { try Confirmation.askAtTerminal("The database of \(node) will be replaced by a copy.") }
+        let request = RebuildRequest(from: from, rateMB: rate)
+        let body = try await api.send(.post, "/cluster/members/\(name)/rebuild", body: request)
+        let asked = try api.decode(MemberStatus.self, from: body)
+        if noWait, json { return body.printAsIs() }
+        if noWait { return print("\(node) was asked to replace its database; `wolfscale members` shows how far it is") }
+        try await follow(api, since: asked.copiedAt)
+    }
+
+    /// - Parameter previous: when the database was last copied before.
+    private func follow(_ api: LocalAPI, since previous: String?) async throws {
+        var said = ""
+        var hasBegun = false
+        let asked = ContinuousClock.now
+        while true {
+            try await Task.sleep(for: .milliseconds(500))
+            let cluster = try api.decode(ClusterStatus.self, from: try await api.send(.get, "/cluster"))
+            guard let member = cluster.members.first(where: { $0.id == node }) else {
+                throw CommandFailure("\(node) is not a member any more")
+            }
+            if let failure = member.rebuild?.failure { throw CommandFailure("\(node) keeps its database: \(failure)") }
+            // A small database is copied between two looks.
+            hasBegun = hasBegun || member.state == .rebuilding || member.copiedAt != previous
+            if hasBegun, member.state == .active, member.condition == nil {
+                if json { return try member.printAsJSON() }
+                return print("\(node) has a new database and follows the log")
+            }
+            if !hasBegun, member.state == .active, ContinuousClock.now - asked > .seconds(30) {
+                throw CommandFailure("\(node) has not begun; see its log")
+            }
+            let text =
+                member.rebuild?.description ?? member.condition?.action ?? member.condition?.reason
+                ?? member.state.rawValue
+            if !json, text != said { print("\(node): \(text)") }
+            said = text
+        }
+    }
+}

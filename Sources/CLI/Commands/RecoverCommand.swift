@@ -1,0 +1,61 @@
+import APIModel
+import ArgumentParser
+import ClusterCore
+import Foundation
+
+struct RecoverCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "recover", abstract: "Go on without a majority, when most hosts are lost for good.",
+        discussion: """
+            Run it on the member with the most recent data, or with --site on any host there. Without both it changes nothing and says what would be missing. \
+            If a lost host comes back, it stops taking writes, and keeps its data until you run `wolfscale rebuild` for it.
+            """)
+
+    @OptionGroup var options: ConfigurationOptions
+    @Option(help: ArgumentHelp("Every voter that does not answer, separated by commas.", valueName: "nodes")) var lost:
+        String?
+    @Option(help: "Instead: this host's site. All hosts elsewhere that do not answer are lost, and those here vote.")
+    var site: String?
+    @Flag(help: "Do not ask.") var yes = false
+    @Flag(help: "Print the API's JSON as it is.") var json = false
+
+    func run() async throws {
+        let api = try LocalAPI(options.load())
+        let body = try await api.send(.post, "/cluster/recover", body: RecoveryRequest(site: site, dryRun: true))
+        if json, lost == nil, site == nil { return body.printAsIs() }
+        let plan = try api.decode(RecoveryPlan.self, from: body)
+        if !json { print(Self.text(plan)) }
+        guard lost != nil || site != nil else {
+            let voters = plan.absent.filter(\.role.votes).map(\.id).joined(separator: ",")
+            return print("\nNothing was changed. If these hosts are lost for good: wolfscale recover --lost \(voters)")
+        }
+        if !yes { try Confirmation.ask("\nThe cluster will go on with the data of \(plan.node).") }
+        let names = lost?.split(separator: ",").map { $0.trimmingCharacters(in: .whitespaces) }
+        let answer = try await api.send(.post, "/cluster/recover", body: RecoveryRequest(lost: names, site: site))
+        if json { return answer.printAsIs() }
+        let advice =
+            site == nil
+            ? "Add hosts soon: there is one voter" : "The other hosts of its site vote as soon as they have caught up"
+        print("\(plan.node) is the cluster now; `wolfscale members` shows it. \(advice)")
+    }
+
+    static func text(_ plan: RecoveryPlan) -> String {
+        var lines = ["\(plan.node) has the log through entry \(plan.lastLSN), GTID \(plan.gtid)"]
+        if let time = plan.lastWrittenAt { lines.append("The last entry was written at \(time).") }
+        for member in plan.absent {
+            let seen =
+                member.silentForSeconds.map { "silent for \(Int($0)) s" } ?? "not heard of since this agent started"
+            let more = member.lastLSN.map { last in
+                last > plan.lastLSN
+                    ? ", and had \(UInt64(last - plan.lastLSN)) entries more then"
+                    : ", and had no more than this node then"
+            }
+            lines.append("\(member.id) (\(member.role.rawValue)): \(seen)\(more ?? "")")
+        }
+        if !plan.present.isEmpty {
+            lines.append("These members answer and stay: \(plan.present.joined(separator: ", "))")
+        }
+        lines.append("Writes that were confirmed and are only on the silent hosts will be missing.")
+        return lines.joined(separator: "\n")
+    }
+}

@@ -1,0 +1,102 @@
+import Agent
+import ArgumentParser
+import Backups
+import ClusterCore
+import Foundation
+import Logging
+import MariaDBClient
+import NodeRuntime
+
+struct RestoreCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "restore", abstract: "Bring back tables, or a whole cluster, from a backup.",
+        discussion: """
+            With --table or --schema, the tables come into the running cluster as they were, beside the present ones. Existing data is \
+            never overwritten.
+
+            Without them, this makes a new cluster's first node. Start the agent afterwards: its database then applies the log of the backup, up to \
+            the moment that you named. With --inspect the agent runs at once, beside a running cluster, so that you can fetch what \
+            was lost; Ctrl-C ends it.
+            """)
+
+    @OptionGroup var options: ConfigurationOptions
+    @Option(
+        help: ArgumentHelp("A folder or s3://BUCKET/PREFIX; backup.destination if not given.", valueName: "destination")
+    )
+    var from: PathArgument?
+    @Option(
+        help: ArgumentHelp(
+            "The moment to return to, as 14:05 (today), \"2026-12-17 14:05\" or 2026-12-17T14:05:00Z; the latest if not given.",
+            valueName: "time"))
+    var to: String?
+    @Option(help: ArgumentHelp("The last transaction to restore, as 0-1-42.", valueName: "gtid"))
+    var toGtid: String?
+    @OptionGroup var tables: TableRestoreOptions
+    @Option(
+        help: ArgumentHelp(
+            "Where the new node goes, or the scratch server for --table; node.data_dir or a folder beside it if not given.",
+            valueName: "directory"))
+    var dataDir: PathArgument?
+    @Option(help: ArgumentHelp("The key of the backups; backup.encryption_key_file if not given.", valueName: "file"))
+    var keyFile: PathArgument?
+    @Flag(help: "Start a server on the restored data now, on this machine only, without a configuration.") var inspect =
+        false
+
+    func run() async throws {
+        let target = try RestoreTarget(to: to, gtid: toGtid)
+        if let request = try tables.request(options) {
+            if inspect {
+                throw CommandFailure("--inspect starts a server for all data; leave out --table and --schema")
+            }
+            let configuration = try options.load()
+            let backup = RestoredBackup(catalog: try catalog(for: configuration), target: target)
+            return try await tables.run(request, backup, configuration, directory: dataDir?.path)
+        }
+        // The page size, for instance, must be as it was.
+        let known = inspect ? try options.loadIfPresent() : nil
+        var configuration =
+            try inspect ? Configuration.scratch(dataDir?.path, known?.database.serverOptions ?? []) : options.load()
+        if let dataDir {
+            configuration.node.dataDirectory = URL(fileURLWithPath: dataDir.path).standardizedFileURL.path
+        }
+        let catalog = try catalog(for: inspect && from == nil ? try options.load() : known ?? configuration)
+        StandardErrorLog.bootstrap(level: .warning, format: .text)
+        let isSilent = tables.json && !inspect
+        let point: RestorePoint
+        do {
+            point = try RestorePoint.find(target, in: catalog)
+            let moment = point.time.map { ", written at \(Moment.show($0))" } ?? ""
+            if !isSilent { say("restoring the copy \(point.copy.id) and the log to entry \(point.end)\(moment)") }
+            let logger = Logger(label: "wolfscale")
+            try Restore(catalog: catalog, configuration: configuration, logger: logger) { if !isSilent { say($0) } }
+                .run(to: point, runsEvents: !inspect)
+        } catch let error as CommandFailure { throw error } catch {
+            throw CommandFailure("nothing was restored: \(error)")
+        }
+        if isSilent {
+            return try ["data_dir": configuration.node.dataDirectory, "copy": point.copy.id, "lsn": "\(point.end)"]
+                .printAsJSON()
+        }
+        guard inspect else {
+            return print("restored to \(configuration.node.dataDirectory); now start the agent: wolfscale start")
+        }
+        let paths = ServerPaths(dataDirectory: configuration.node.dataDirectory)
+        say("applying the log")
+        let ready = Task {
+            let session = try await RestoredServer(paths: paths).whenComplete()
+            session.close()
+            say("everything is there. Ask the server: mariadb -S \(paths.socket)\nCtrl-C ends it")
+        }
+        defer { ready.cancel() }
+        try await runAgent(configuration: configuration, mode: .resume)
+    }
+
+    private func catalog(for configuration: Configuration) throws(CommandFailure) -> BackupCatalog {
+        do {
+            return try configuration.openBackups(at: from?.path, keyFile: keyFile?.path)
+        } catch { throw CommandFailure("\(error)") }
+    }
+
+    /// At once, also where the output is not a terminal.
+    private func say(_ text: String) { FileHandle.standardOutput.write(Data((text + "\n").utf8)) }
+}

@@ -1,0 +1,82 @@
+import Agent
+import ArgumentParser
+import Foundation
+import Logging
+import NodeRuntime
+import WANLink
+
+struct StartCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "start", abstract: "Run the agent.",
+        discussion:
+            "A member returns to its cluster. A new node joins the cluster of the hosts in cluster.peers."
+    )
+
+    @OptionGroup var options: ConfigurationOptions
+    @OptionGroup var logging: LogOptions
+
+    @Flag(help: "Create a new cluster with this node as its first member. Use it once, on the first node.")
+    var bootstrap = false
+
+    func run() async throws {
+        let configuration = try logging.apply(to: options.load())
+        try await runAgent(configuration: configuration, mode: bootstrap ? .bootstrap : .resume)
+    }
+}
+
+struct JoinCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "join", abstract: "Join an existing cluster, and run the agent.")
+
+    @OptionGroup var options: ConfigurationOptions
+    @OptionGroup var logging: LogOptions
+
+    @Argument(help: ArgumentHelp("The peer address of any member.", valueName: "host:port"))
+    var member: String
+
+    @Option(
+        help: ArgumentHelp(
+            "The token that `wolfscale cert token` printed. Join through the node that printed it.",
+            discussion:
+                "Other users of this host see a command's options. They do not see WOLFSCALE_JOIN_TOKEN in its environment."
+        )
+    )
+    var token: String?
+
+    func validate() throws {
+        guard PeerAddressArgument.isValid(member) else {
+            throw ValidationError("\(member) is not HOST:PORT, as db1:7654")
+        }
+        do { _ = try givenToken.map { text throws(SecurityError) in try JoinToken(text) } } catch {
+            throw ValidationError("--token: \(error)")
+        }
+    }
+
+    private var givenToken: String? { token ?? ProcessInfo.processInfo.environment["WOLFSCALE_JOIN_TOKEN"] }
+
+    func run() async throws {
+        let configuration = try logging.apply(to: options.load())
+        try await runAgent(configuration: configuration, mode: .join(member, givenToken.map { try JoinToken($0) }))
+    }
+}
+
+/// `--log-level`, for the commands that run on.
+struct LogOptions: ParsableArguments {
+    @Option(name: .long, help: "Overrides log.level: trace, debug, info, notice, warning, error or critical.")
+    var logLevel: String?
+
+    func validate() throws {
+        guard let logLevel, Configuration.LogLevel(rawValue: logLevel) == nil else { return }
+        let levels = Configuration.LogLevel.allCases.map(\.rawValue)
+        let near = NearestKey.of(logLevel, in: levels).map { "; did you mean \($0)?" } ?? ""
+        throw ValidationError("\(logLevel) is no log level (\(levels.joined(separator: ", ")))\(near)")
+    }
+
+    /// Sets the process's logging up.
+    func apply(to configuration: Configuration) -> Configuration {
+        var configuration = configuration
+        if let level = logLevel.flatMap({ Configuration.LogLevel(rawValue: $0) }) { configuration.log.level = level }
+        StandardErrorLog.bootstrap(level: configuration.log.level, format: configuration.log.format)
+        return configuration
+    }
+}

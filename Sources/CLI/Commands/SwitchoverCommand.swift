@@ -1,0 +1,43 @@
+import APIModel
+import ArgumentParser
+import ClusterCore
+import Foundation
+
+struct SwitchoverCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "switchover", abstract: "Move the leader to another member. No write is lost.")
+
+    @OptionGroup var options: ConfigurationOptions
+    @Option(help: "The next leader's node.id; the best member if not given.") var to: String?
+    @Option(help: "Instead: the site whose hosts vote and lead from now on; the others stand by.") var site: String?
+    @Flag(help: "Take over although transactions may be lost. For a Galera bridge.") var force =
+        false
+    @Flag(help: "With --force: do not ask.") var yes = false
+    @Flag(help: "Only say whether it could be done, and if not, why.") var dryRun = false
+    @Flag(help: "Print the API's JSON as it is.") var json = false
+
+    func validate() throws {
+        if to != nil, site != nil {
+            throw ValidationError("--to names a host, and --site a site: give only one of them")
+        }
+    }
+
+    func run() async throws {
+        let api = try LocalAPI(options.load())
+        if force, !dryRun {
+            // What would be refused is not asked about.
+            let trial = SwitchoverRequest(to: to, site: site, force: true, dryRun: true)
+            let answer = try await api.send(.post, "/cluster/switchover", body: trial)
+            let risk = try api.decode(SwitchoverResult.self, from: answer).risk ?? "The other site may lose writes."
+            FileHandle.standardError.write(Data((risk + "\n\n").utf8))
+            if !yes { try Confirmation.ask("The other site may lose writes.") }
+        }
+        let request = SwitchoverRequest(to: to, site: site, force: force ? true : nil, dryRun: dryRun ? true : nil)
+        let body = try await api.send(.post, "/cluster/switchover", body: request, timeout: .seconds(90))
+        if json { return body.printAsIs() }
+        let result = try api.decode(SwitchoverResult.self, from: body)
+        if dryRun { return print("it could be done now: \(result.leaderID) would lead") }
+        let pause = result.pauseMS.map { "; writes paused for \($0) ms" } ?? ""
+        print("\(result.leaderID) leads, term \(result.term)\(pause)")
+    }
+}

@@ -1,0 +1,126 @@
+import APIModel
+import ArgumentParser
+import Dispatch
+import Foundation
+import Glibc
+import NodeRuntime
+import Synchronization
+
+struct VerifyCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "verify",
+        abstract: "Check that all members hold the same rows, accounts and definitions, while clients write.",
+        discussion: "Exits with 1 when members differ, or the comparison was given up. Ctrl-C stops the comparison.")
+
+    @OptionGroup var options: ConfigurationOptions
+    @Option(help: ArgumentHelp("Only this table.", valueName: "schema.table")) var table: String?
+    @Flag(help: "Give members that differ the leader's accounts and routines, and rebuild them for all else.")
+    var repair = false
+    @Flag(help: "Print the API's JSON as it is.") var json = false
+
+    func run() async throws {
+        let api = try LocalAPI(options.load())
+        let before = try api.decode(
+            VerificationStatus.self,
+            from: try await api.send(
+                .post, "/cluster/verify", body: VerificationRequest(table: table, repair: repair)))
+        let interruptions = Interruptions()
+        let status = try await withThrowingTaskGroup(of: VerificationStatus?.self) { group in
+            group.addTask { try await follow(api, from: before) }
+            group.addTask {
+                for await _ in interruptions.stream { break }
+                return nil
+            }
+            defer { group.cancelAll() }
+            return try await group.next() ?? nil
+        }
+        if let status {
+            let node = try api.decode(NodeStatus.self, from: try await api.send(.get, "/status"))
+            return try finish(status, ofBridge: node.bridge != nil)
+        }
+        do { _ = try await api.send(.delete, "/cluster/verify") } catch {
+            throw CommandFailure("the comparison goes on, because the leader does not stop it: \(error)")
+        }
+        throw CommandFailure("the comparison was stopped")
+    }
+
+    private func follow(_ api: LocalAPI, from before: VerificationStatus) async throws -> VerificationStatus {
+        var said = ""
+        var hasBegun = false
+        while true {
+            try await Task.sleep(for: .milliseconds(500))
+            guard let status = try api.decode(NodeStatus.self, from: try await api.send(.get, "/status")).verification
+            else {
+                continue
+            }
+            if let table = status.table {
+                hasBegun = true
+                if !json, !table.isEmpty, table != said { print("comparing \(table)") }
+                said = table
+                continue
+            }
+            // Its report may not have arrived yet.
+            guard hasBegun || status.finishedAt != before.finishedAt || status.failure != nil else { continue }
+            return status
+        }
+    }
+
+    func finish(_ status: VerificationStatus, ofBridge: Bool = false) throws {
+        if json {
+            try status.printAsJSON()
+            if status.failure != nil { throw ExitCode.failure }
+        } else {
+            for text in status.skipped { print("not compared: \(text)") }
+            for one in status.definitions ?? [] { print(one.text) }
+            for one in status.differences {
+                print("\(one.node) differs in \(one.table), at the keys: \(one.keys.joined(separator: " "))")
+            }
+            if let failure = status.failure { throw CommandFailure(failure) }
+            if !status.differs {
+                let isWhole = status.skipped.isEmpty
+                return print(
+                    isWhole
+                        ? "all members hold the same rows (\(status.tables) tables)\(others(status))"
+                        : "no differences in what was compared (\(status.tables) tables)")
+            }
+            print(Self.advice(isRepairing: repair, ofBridge: ofBridge))
+        }
+        if status.differs { throw ExitCode.failure }
+    }
+
+    static func advice(isRepairing: Bool, ofBridge: Bool) -> String {
+        if ofBridge {
+            return "to correct a row, connect to each node of that site as an administrator, and begin with "
+                + "`SET SESSION wsrep_on = OFF, sql_log_bin = 0`"
+        }
+        return isRepairing
+            ? "the members that differ are being repaired; run `wolfscale verify` again in a while"
+            : "`wolfscale verify --repair` gives the members what the leader has"
+    }
+
+    /// A bridge compares rows only, and so does a leader of an earlier release.
+    private func others(_ status: VerificationStatus) -> String {
+        guard status.definitions != nil else { return "" }
+        return table == nil ? ", accounts and definitions" : " and definitions"
+    }
+}
+
+/// Ctrl-C and its like, for a command that has something to put in order before it ends.
+private final class Interruptions: Sendable {
+    let stream: AsyncStream<Void>
+    private let sources = Mutex<[any DispatchSourceSignal]>([])
+
+    init() {
+        let (stream, continuation) = AsyncStream<Void>.makeStream()
+        self.stream = stream
+        sources.withLock { sources in
+            sources = [SIGINT, SIGTERM, SIGHUP].map { number in
+                signal(number, SIG_IGN)
+                let source = DispatchSource.makeSignalSource(signal: number, queue: .global())
+                source.setEventHandler { continuation.yield() }
+                source.resume()
+                return source
+            }
+        }
+    }
+}

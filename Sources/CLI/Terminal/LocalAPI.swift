@@ -1,0 +1,118 @@
+import API
+import Agent
+import Foundation
+import NIOCore
+import NIOHTTP1
+import NodeRuntime
+
+/// The HTTP API of the agent on this machine, as the commands use it.
+struct LocalAPI: Sendable {
+    enum Method: String { case get = "GET", post = "POST", delete = "DELETE" }
+
+    let base: String
+    private let token: String?
+    private let file: String
+    private let caller: APICaller
+    /// Needs no token. Nil where the environment names another address than the file.
+    private let socket: String?
+    private static let answerBytesMax = 16 << 20
+
+    init(_ configuration: Configuration) throws(CommandFailure) {
+        file = configuration.file ?? "the configuration"
+        guard let address = configuration.localAPI else {
+            throw CommandFailure(
+                "this command asks the agent by HTTP, which api.enabled = false in \(file) switches off")
+        }
+        base = (configuration.apiCertificate == nil ? "http://" : "https://") + "\(address)"
+        do throws(APISecurity.Failure) {
+            let trust = configuration.apiCertificate == nil ? nil : try APITrust(configuration.localAPITrust)
+            caller = APICaller(trust: trust, connectTimeout: .seconds(10))
+        } catch { throw CommandFailure("the agent's HTTPS can't be checked: \(error.description)") }
+        socket =
+            ProcessInfo.processInfo.environment["WOLFSCALE_API_BIND_ADDRESS"] == nil ? configuration.apiSocket : nil
+        // A token that this user may not read is not an error: loopback may need none.
+        do { token = try configuration.apiToken() } catch { token = nil }
+    }
+
+    /// The answer's body as it is; a refusal becomes a failure with the reason that the agent gave.
+    ///
+    /// - Parameter timeout: Long enough for an agent that stands still for some seconds, as on a busy host.
+    func send(
+        _ method: Method, _ path: String, body: (any Encodable & Sendable)? = nil, timeout: Duration = .seconds(30)
+    ) async throws(CommandFailure) -> Data {
+        let bytes: ByteBuffer
+        do { bytes = try body.map { ByteBuffer(bytes: try JSONEncoder().encode($0)) } ?? ByteBuffer() } catch {
+            throw CommandFailure("this cannot be asked: \(error)")
+        }
+        func ask(_ place: APICaller.Place, token: String?) async throws -> Data {
+            let headers = [
+                "accept": "application/json", "content-type": body == nil ? nil : "application/json",
+                "authorization": token.map { "Bearer \($0)" },
+            ]
+            let answer = try await caller.call(
+                APICaller.Request(method.rawValue, path, headers: headers, body: bytes), at: place, timeout: timeout,
+                bytesMax: Self.answerBytesMax)
+            let data = Data(answer.body.readableBytesView)
+            guard (200..<300).contains(answer.head.status.code) else { throw refusal(answer.head.status, data) }
+            return data
+        }
+        do {
+            do { if let socket { return try await ask(.socket(socket), token: nil) } } catch APICaller.Failure
+                .unreachable
+            {
+                // Other users may not open it, and agents of earlier releases have none.
+            }
+            return try await ask(.url(base), token: token)
+        } catch let failure as APICaller.Failure { throw explain(failure) } catch { throw CommandFailure("\(error)") }
+    }
+
+    func decode<Answer: Decodable>(_ type: Answer.Type, from body: Data) throws(CommandFailure) -> Answer {
+        do { return try JSONDecoder().decode(type, from: body) } catch {
+            throw CommandFailure("\(base) answered in a way that this version does not understand: \(error)")
+        }
+    }
+
+    private func explain(_ error: APICaller.Failure) -> CommandFailure {
+        switch error {
+        case .untrusted:
+            CommandFailure(
+                "the agent at \(base) shows a certificate that this command does not believe (\(error)); api.tls_ca names the "
+                    + "authority that signed it")
+        case .unreachable:
+            CommandFailure(
+                "no agent answers at \(base): is it running? Look at `systemctl status wolfscale`. "
+                    + "`systemctl start wolfscale` or `wolfscale start --config \(file)` starts it; "
+                    + "api.bind_address says where it listens")
+        case .timedOut: CommandFailure("the agent at \(base) did not answer in time; what was asked may still happen")
+        case .lost:
+            CommandFailure(
+                "the agent at \(base) gave no answer (\(error)); what was asked may still happen. See `wolfscale status`"
+            )
+        }
+    }
+
+    /// The parts of RFC 9457's problem details that people read.
+    private struct Problem: Decodable {
+        var title: String?
+        var detail: String?
+    }
+
+    private func refusal(_ status: HTTPResponseStatus, _ body: Data) -> CommandFailure {
+        var reason = "\(status.code) \(status.reasonPhrase)"
+        do {
+            let problem = try JSONDecoder().decode(Problem.self, from: body)
+            reason = problem.detail ?? problem.title ?? reason
+        } catch {
+            if body.count < 500, let text = String(data: body, encoding: .utf8), !text.isEmpty { reason += ": \(text)" }
+        }
+        if status == .unauthorized || status == .forbidden {
+            reason += " Or run the command with sudo."
+        }
+        return CommandFailure(reason)
+    }
+}
+
+extension Data {
+    /// For `--json`: as the API sent it.
+    func printAsIs() { print(String(decoding: self, as: UTF8.self)) }
+}

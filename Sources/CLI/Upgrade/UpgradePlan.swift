@@ -1,0 +1,171 @@
+import APIModel
+import ClusterCore
+import Probes
+
+/// Which host is upgraded next, what is to be done there, and what stands in the way. Made from what the members report.
+struct UpgradePlan: Equatable, Sendable {
+    enum Step: String, Sendable, Encodable {
+        case installAgent = "install_agent"
+        case installMariaDB = "install_mariadb"
+        /// Another release of MariaDB is installed than the one that runs.
+        case restart
+    }
+
+    struct Host: Equatable, Sendable {
+        var id: String
+        var role: Role
+        var leads: Bool
+        var state: MemberState
+        /// Nil when the member does not say.
+        var software: MemberSoftware?
+        var steps: [Step] = []
+        /// Why the release that is installed there must not start.
+        var problem: String?
+    }
+
+    /// A member that is not active. No other host may be interrupted meanwhile.
+    struct Obstacle: Equatable, Sendable {
+        var member: String
+        var reason: String
+        /// The agents are dealing with it.
+        var passes: Bool
+    }
+
+    /// Learners and witnesses, then followers, then the leader.
+    var hosts: [Host]
+    var obstacles: [Obstacle]
+    var warnings: [String]
+    /// Until when an upgrade can be undone, and how.
+    var wayBack: String
+
+    /// The first host that has something to do; nil when all run the same releases.
+    var next: Host? { hosts.first { !$0.steps.isEmpty } }
+
+    func needsRestart(_ id: String) -> Bool { hosts.contains { $0.id == id && $0.steps.contains(.restart) } }
+
+    /// With which this release of WolfScale was tested.
+    static let testedSeries = [
+        ServerVersion.Series(10, 6), ServerVersion.Series(10, 11), ServerVersion.Series(11, 4),
+        ServerVersion.Series(11, 8),
+    ]
+
+    init(_ cluster: ClusterStatus) {
+        let goal = Goal(cluster.members)
+        hosts = cluster.members
+            .map { member in
+                let problem = Self.problem(member.software)
+                return Host(
+                    id: member.id, role: member.role, leads: member.id == cluster.leaderID, state: member.state,
+                    software: member.software, steps: Self.steps(member, goal, hasProblem: problem != nil),
+                    problem: problem)
+            }
+            .enumerated().sorted { (Self.rank($0.element), $0.offset) < (Self.rank($1.element), $1.offset) }
+            .map(\.element)
+        obstacles = Self.obstacles(cluster.members)
+        warnings = Self.warnings(cluster.members)
+        wayBack = WayBack(hosts).description
+    }
+
+    private static func rank(_ host: Host) -> Int {
+        let part = host.leads ? 2 : host.role == .voter ? 1 : 0
+        // Who is done comes first, then who needs no more than a restart.
+        let progress = host.steps.isEmpty ? 0 : host.steps == [.restart] ? 1 : 2
+        return part * 3 + progress
+    }
+
+    // MARK: One host
+
+    /// The newest releases that a member has.
+    private struct Goal {
+        var agent: ServerVersion?
+        var mariadb: ServerVersion?
+
+        init(_ members: [MemberStatus]) {
+            let software = members.compactMap(\.software)
+            agent = software.compactMap { ServerVersion($0.agent) }.max()
+            let installed = software.filter { UpgradePlan.problem($0) == nil }.compactMap(\.installedVersion)
+            mariadb = (software.compactMap(\.runningVersion) + installed).max()
+        }
+    }
+
+    private static func steps(_ member: MemberStatus, _ goal: Goal, hasProblem: Bool) -> [Step] {
+        guard let software = member.software else { return member.state == .offline ? [] : [.installAgent] }
+        var steps: [Step] = []
+        if let agent = ServerVersion(software.agent), let newest = goal.agent, agent < newest {
+            steps.append(.installAgent)
+        }
+        guard let running = software.runningVersion, let newest = goal.mariadb else { return steps }
+        let installed = software.installedVersion ?? running
+        if hasProblem || max(installed, running) < newest {
+            steps.append(.installMariaDB)
+        } else if installed > running || software.hasOldTables {
+            steps.append(.restart)
+        }
+        return steps
+    }
+
+    private static func problem(_ software: MemberSoftware?) -> String? {
+        guard let installed = software?.installedVersion, let running = software?.runningVersion, installed != running
+        else { return nil }
+        if installed.series < running.series {
+            return "MariaDB \(installed.series) is installed, and cannot read the files of MariaDB \(running.series)"
+        }
+        if installed < running { return "MariaDB \(installed) is installed, and older than \(running), which runs" }
+        if !testedSeries.contains(installed.series) {
+            let list = testedSeries.map(\.description).joined(separator: ", ")
+            return
+                "MariaDB \(installed.series) is installed, and was not tested with this WolfScale. Choose from \(list)"
+        }
+        return installed.truncatesUnacknowledgedTail ? nil : "MariaDB \(installed) is installed, which \(tooOld)"
+    }
+
+    private static let tooOld =
+        "is too old: after a crash it keeps writes that no majority has. 10.6.19, 10.11.9 and 11.4.3 are the first that do not"
+
+    // MARK: The cluster
+
+    private static func obstacles(_ members: [MemberStatus]) -> [Obstacle] {
+        let voters = members.filter(\.role.votes)
+        // A learner may be far behind. One whose database is just being restarted is waited for.
+        let inactive = members.filter { $0.state != .active && ($0.role.votes || $0.state == .syncing) }
+        let answering = voters.count { $0.state != .offline }
+        let isLast = voters.count > 2 && answering - 1 < voters.count / 2 + 1
+        return inactive.map { member in
+            var reason = member.condition?.sentence ?? "it is \(member.state.rawValue)"
+            if member.state == .offline {
+                reason = "it is offline; start its agent"
+                if isLast { reason += ". If one more host stopped, no majority would be left to take writes" }
+            }
+            return Obstacle(member: member.id, reason: reason, passes: member.state.passes)
+        }
+    }
+
+    private static func warnings(_ members: [MemberStatus]) -> [String] {
+        members.compactMap { member in
+            guard let running = member.software?.runningVersion, !running.truncatesUnacknowledgedTail else {
+                return nil
+            }
+            return "\(member.id) runs MariaDB \(running), which \(tooOld)"
+        }
+    }
+}
+
+extension MemberSoftware {
+    var runningVersion: ServerVersion? { mariadb.flatMap { ServerVersion($0) } }
+    var installedVersion: ServerVersion? { installed.flatMap { ServerVersion($0) } }
+    /// `mariadb-upgrade` has failed there.
+    var hasOldTables: Bool {
+        guard let tables = tables.flatMap({ ServerVersion($0) }), let running = runningVersion else { return false }
+        return tables.series < running.series
+    }
+}
+
+extension MemberState {
+    /// Whether it becomes active by itself.
+    fileprivate var passes: Bool {
+        switch self {
+        case .lagging, .syncing, .joining, .rebuilding, .repairing: true
+        case .active, .offline, .needsProvision, .diverged, .stalled: false
+        }
+    }
+}

@@ -1,0 +1,114 @@
+import APIModel
+import ClusterCore
+import Foundation
+
+extension UpgradePlan.Host {
+    /// What to run there.
+    var commands: [String] {
+        let isManaged = software?.mode != "attached"
+        return steps.flatMap { step -> [String] in
+            switch step {
+            case .installAgent: ["sudo apt-get install ./wolfscale.deb"]
+            case .installMariaDB: isManaged ? Self.managed : Self.attached
+            case .restart: ["sudo wolfscale upgrade next"]
+            }
+        }
+    }
+
+    private static let packages = "sudo apt-get update && sudo apt-get install mariadb-server mariadb-backup"
+    static let managed = [packages, "sudo wolfscale upgrade next"]
+    /// A stopped agent has handed leadership over, and leaves the server running.
+    static let attached = [
+        "sudo systemctl stop wolfscale", packages, "sudo mariadb-upgrade", "sudo systemctl start wolfscale",
+    ]
+}
+
+/// The plan for people.
+enum UpgradeReport {
+    static func render(_ plan: UpgradePlan) -> String {
+        var parts = [table(plan)]
+        if let next = plan.next {
+            parts += plan.hosts.filter { !$0.steps.isEmpty }.map { Self.toDo($0, isNext: $0.id == next.id) }
+        } else {
+            parts.append(beginning(plan))
+        }
+        if !plan.obstacles.isEmpty {
+            parts.append(
+                "Do not go on before this is over:\n"
+                    + plan.obstacles.map { "    \($0.member): \($0.reason)" }.joined(separator: "\n"))
+        }
+        if !plan.warnings.isEmpty { parts.append(plan.warnings.joined(separator: "\n")) }
+        return (parts + [plan.wayBack]).joined(separator: "\n\n")
+    }
+
+    private static func table(_ plan: UpgradePlan) -> String {
+        var table = TextTable(["HOST", "ROLE", "STATE", "WOLFSCALE", "MARIADB", "INSTALLED"])
+        for host in plan.hosts {
+            table.add([
+                host.id, host.leads ? "leader" : host.role.rawValue, host.state.rawValue, host.software?.agent ?? "?",
+                host.software?.mariadb ?? "-", host.software?.installed ?? "-",
+            ])
+        }
+        return table.render()
+    }
+
+    static func toDo(_ host: UpgradePlan.Host, isNext: Bool) -> String {
+        let heading = isNext ? "Next, on \(host.id):" : "Then, on \(host.id):"
+        return ([heading] + host.commands.map { "    " + $0 } + [host.problem.map { "    (\($0))" }].compactMap { $0 })
+            .joined(separator: "\n")
+    }
+
+    private static func beginning(_ plan: UpgradePlan) -> String {
+        let order = plan.hosts.map(\.id).joined(separator: ", ")
+        let isAttached = plan.hosts.contains { $0.software?.mode == "attached" }
+        let commands = isAttached ? UpgradePlan.Host.attached : UpgradePlan.Host.managed
+        return """
+            All members run the same releases. To upgrade, go from host to host in this order: \(order).
+            For MariaDB, run there:
+            \(commands.map { "    " + $0 }.joined(separator: "\n"))
+            For WolfScale, run there:
+                sudo apt-get install ./wolfscale.deb
+            """
+    }
+}
+
+extension UpgradePlan {
+    /// For `--json`.
+    struct Record: Encodable {
+        struct Host: Encodable {
+            var id: String
+            var leads: Bool
+            var state: MemberState
+            var software: MemberSoftware?
+            var steps: [Step]
+            var commands: [String]
+            var problem: String?
+        }
+        struct Obstacle: Encodable {
+            var member: String
+            var reason: String
+        }
+
+        var next: String?
+        var hosts: [Host]
+        var obstacles: [Obstacle]
+        var warnings: [String]
+        var wayBack: String
+
+        enum CodingKeys: String, CodingKey {
+            case next, hosts, obstacles, warnings
+            case wayBack = "way_back"
+        }
+    }
+
+    var record: Record {
+        Record(
+            next: next?.id,
+            hosts: hosts.map {
+                Record.Host(
+                    id: $0.id, leads: $0.leads, state: $0.state, software: $0.software, steps: $0.steps,
+                    commands: $0.commands, problem: $0.problem)
+            }, obstacles: obstacles.map { Record.Obstacle(member: $0.member, reason: $0.reason) }, warnings: warnings,
+            wayBack: wayBack)
+    }
+}

@@ -1,0 +1,54 @@
+import API
+import APIModel
+import ClusterCore
+import Foundation
+import Testing
+
+@testable import Agent
+@testable import CLI
+@testable import NodeRuntime
+
+@Suite struct ProductionChecksTests {
+    private func checks(_ text: String = "", gigabytes: UInt64 = 16) throws -> ProductionChecks {
+        let folder = FileManager.default.temporaryDirectory.path + "/wolfscale-\(UUID().uuidString)"
+        let configuration = try ConfigurationReader.read(
+            text: "[node]\nid = \"a\"\nbind_address = \"127.0.0.1:0\"\ndata_dir = \"\(folder)\"\n" + text)
+        var checks = ProductionChecks(configuration)
+        checks.memoryBytes = gigabytes << 30
+        return checks
+    }
+
+    private func pool(_ size: String) -> String {
+        "[database]\nserver_options = [\"innodb-buffer-pool-size=\(size)\"]\n"
+    }
+
+    @Test func memoryIsProposedWhereInnoDBHasLittle() throws {
+        let proposal = try #require(checks().memory().first)
+        #expect(proposal.result == .warning)
+        #expect(proposal.message.contains("only 128 MB of this host's 16384 MB"))
+        #expect(proposal.message.contains("innodb_buffer_pool_size=8192M"))
+        #expect(try checks(pool("8G")).memory().map(\.result) == [.ok])
+        #expect(try checks(pool("8589934592")).memory().map(\.result) == [.ok])
+        #expect(try #require(checks(pool("15G")).memory().first).message.contains("may kill the database"))
+    }
+
+    @Test func twoVotersAndLostHostsAreNamed() throws {
+        func member(_ id: String, _ role: Role = .voter, _ state: MemberState = .active) -> MemberStatus {
+            MemberStatus(id: id, number: NodeNumber(1), role: role, site: "", address: "", api: "", state: state)
+        }
+        let checks = try checks()
+        #expect(checks.hosts([member("a"), member("b"), member("c", .witness)]).result == .ok)
+        #expect(checks.hosts([member("a"), member("b"), member("c", .learner)]).message.hasPrefix("two hosts vote"))
+        let lost = checks.hosts([member("a"), member("b"), member("c", .voter, .offline)])
+        #expect(lost.message.hasPrefix("not active: c;"))
+    }
+
+    @Test func somebodyWhoAsksOnceIsNoMonitoring() throws {
+        func monitoring(_ count: Int) throws -> Check.Result {
+            let line = #"wolfscale_api_requests_total{method="GET",route="/metrics",status="200"} \#(count)"#
+            return try checks().monitoring("# HELP x\n\(line)\n").result
+        }
+        #expect(try monitoring(2) == .warning)
+        #expect(try monitoring(200) == .ok)
+    }
+}
