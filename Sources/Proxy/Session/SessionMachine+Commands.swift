@@ -189,11 +189,10 @@ extension SessionMachine {
 
     func summarize(_ packet: ByteBuffer) -> StatementSummary {
         let dialect = dialect
-        let isAmbiguous = hasAmbiguousCharacterSet
+        let isAmbiguous = settings.hasAmbiguousCharacterSet(login: characterSet)
         let isInSystemSchema = settings.schema.map { StatementClassifier.isSystemSchema($0) } ?? false
         return packet.withUnsafeReadableBytes { bytes in
             let text = UnsafeRawBufferPointer(rebasing: bytes[(PacketFraming.headerBytes + 1)...])
-            // In these character sets a quote or backslash can be half of another character.
             if isAmbiguous, text.contains(where: { $0 >= 0x80 }) { return .unknown }
             var summary = StatementClassifier.summarize(text, dialect: dialect)
             // Each server fills the tables of a system schema by itself.
@@ -201,19 +200,6 @@ extension SessionMachine {
             return summary
         }
     }
-
-    private var hasAmbiguousCharacterSet: Bool {
-        // It was set after the names, which would have removed it.
-        if let set = settings.variables["character_set_client"]?.value { return Self.ambiguousNames.contains(set) }
-        if let names = settings.names {
-            let text = names.value.lowercased()
-            return Self.ambiguousNames.contains { text.contains($0) } || !text.contains("utf8")
-        }
-        return Self.ambiguousIDs.contains(characterSet)
-    }
-
-    private static let ambiguousNames = ["big5", "cp932", "gbk", "sjis", "gb18030"]
-    private static let ambiguousIDs: Set<UInt8> = [1, 84, 13, 88, 95, 96, 28, 87, 248, 249, 250]
 }
 
 extension ServerStatus {

@@ -11,6 +11,8 @@ struct SessionSettings {
     private(set) var variables: [String: Variable] = [:]
     /// The last `SET NAMES …` or `SET CHARACTER SET …`, because the server does not report its collation.
     private(set) var names: Variable?
+    /// Kept, because each statement asks.
+    private var areNamesAmbiguous = false
     /// Counts the changes of variables.
     private(set) var version: UInt64 = 0
     /// The login's flag for the SQL mode IGNORE_SPACE, which the server forgets at a reset.
@@ -49,9 +51,23 @@ struct SessionSettings {
     mutating func changedNames(_ statement: String) -> UInt64 {
         version += 1
         names = Variable(value: statement, version: version)
+        let text = statement.lowercased()
+        areNamesAmbiguous = Self.ambiguousNames.contains { text.contains($0) } || !text.contains("utf8")
         for name in Self.characterSets { variables[name] = nil }
         return version
     }
+
+    /// Whether a quote or a backslash in a statement can be half of another character.
+    ///
+    /// - Parameter login: the collation that the client named at its login.
+    func hasAmbiguousCharacterSet(login: UInt8) -> Bool {
+        // It was set after the names, which would have removed it.
+        if let set = variables["character_set_client"]?.value { return Self.ambiguousNames.contains(set) }
+        return names == nil ? Self.ambiguousCollations.contains(login) : areNamesAmbiguous
+    }
+
+    private static let ambiguousNames = ["big5", "cp932", "gbk", "sjis", "gb18030"]
+    private static let ambiguousCollations: Set<UInt8> = [1, 84, 13, 88, 95, 96, 28, 87, 248, 249, 250]
 
     static let characterSets = [
         "character_set_client", "character_set_connection", "character_set_results", "collation_connection",
