@@ -90,6 +90,11 @@ static inline int wolfscale_add_to_chain(SSL_CTX *context, X509 *certificate) {
     return (int)SSL_CTX_add1_chain_cert(context, certificate);
 }
 
+/// A client's first choice is usually taken. Some systems put P-384 first, which takes many times as long.
+static inline int wolfscale_offer_quick_curves(SSL *ssl) {
+    return (int)SSL_set1_groups_list(ssl, "X25519:P-256:P-384:P-521");
+}
+
 static inline int wolfscale_set_server_name(SSL *ssl, const char *name) {
     return (int)SSL_set_tlsext_host_name(ssl, name);
 }

@@ -64,6 +64,7 @@ final class TLSSession {
         case .server: SSL_set_accept_state(ssl)
         case .client(let host):
             SSL_set_connect_state(ssl)
+            guard wolfscale_offer_quick_curves(ssl) == 1 else { throw Self.lastError() }
             self.host = host.map { $0.hasSuffix(".") ? String($0.dropLast()) : $0 }
             if let host = self.host, wolfscale_set_server_name(ssl, host) != 1 { throw Self.lastError() }
         }
