@@ -15,7 +15,8 @@ let strict: [SwiftSetting] =
         .unsafeFlags(["-enable-testing"], .when(configuration: .release)),
     ]
 
-/// For code that waits for people or for servers. Optimising it takes three times as long to build, and makes nothing faster.
+/// For code that waits for people or for servers: optimising it triples its build, and saves no time that anybody notices.
+/// What loops over rows or bytes belongs in another module.
 let waiting = strict + [.unsafeFlags(["-Onone"], .when(configuration: .release))]
 
 let nioCore: Target.Dependency = .product(name: "NIOCore", package: "swift-nio")
@@ -135,7 +136,7 @@ let package = Package(
             dependencies: [
                 "APIModel", "CLinux", "CZstd", "ClusterCore", "MariaDBClient", "MariaDBWire", "NodeRuntime", "Probes",
                 "ReplicatedLog", "Tables", "WANLink",
-            ], swiftSettings: strict),
+            ], swiftSettings: waiting),
 
         // What else a node does with its database. They do not import each other.
         .target(
@@ -143,7 +144,7 @@ let package = Package(
             dependencies: [
                 "APIModel", "CCurl", "ClusterCore", "Cryptography", "Keeper", "MariaDBClient", "NodeRuntime", "Probes",
                 "ReplicatedLog", "Tables", "WANLink",
-            ], swiftSettings: strict),
+            ], swiftSettings: waiting),
         .target(
             name: "Importer",
             dependencies: [
@@ -155,7 +156,7 @@ let package = Package(
             dependencies: [
                 "APIModel", "ClusterCore", "Keeper", "MariaDBClient", "MariaDBWire", "NodeRuntime", "ReplicatedLog",
                 "Statements", "Tables",
-            ], swiftSettings: strict),
+            ], swiftSettings: waiting),
 
         // Connects the parts to a running node, or to a standalone proxy.
         .target(
@@ -208,9 +209,8 @@ let package = Package(
         .testTarget(name: "CryptographyTests", dependencies: ["Cryptography"], swiftSettings: strict),
         .testTarget(
             name: "TLSTests",
-            dependencies: [
-                "ClusterCore", "Cryptography", "LabSupport", "TLS", nioCore, nioEmbedded,
-            ], swiftSettings: waiting),
+            dependencies: ["ClusterCore", "Cryptography", "LabSupport", "TLS", nioCore, nioEmbedded],
+            swiftSettings: waiting),
         .testTarget(name: "StatementsTests", dependencies: ["Statements", "ClusterCore"], swiftSettings: strict),
         .testTarget(
             name: "ProxyTests",
@@ -235,9 +235,7 @@ let package = Package(
         .testTarget(name: "TablesTests", dependencies: ["Tables"], swiftSettings: waiting),
         .testTarget(
             name: "NodeRuntimeTests",
-            dependencies: [
-                "APIModel", "ClusterCore", "MariaDBWire", "NodeRuntime", "ReplicatedLog", "WANLink",
-            ],
+            dependencies: ["APIModel", "ClusterCore", "MariaDBWire", "NodeRuntime", "ReplicatedLog", "WANLink"],
             swiftSettings: waiting),
         .testTarget(
             name: "KeeperTests",
