@@ -109,12 +109,9 @@ public enum Authorities: Sendable {
             try Self.only(others).load(into: context)
         case .path(let path):
             var isFolder: ObjCBool = false
-            guard FileManager.default.fileExists(atPath: path, isDirectory: &isFolder), isFolder.boolValue else {
-                return try Self.only(Certificate.all(inFile: path)).load(into: context)
-            }
-            guard SSL_CTX_load_verify_dir(context, path) == 1 else {
-                throw CertificateFailure("\(path) cannot be read")
-            }
+            _ = FileManager.default.fileExists(atPath: path, isDirectory: &isFolder)
+            let load = isFolder.boolValue ? SSL_CTX_load_verify_dir : SSL_CTX_load_verify_file
+            guard load(context, path) == 1 else { throw CertificateFailure("\(path) cannot be read as certificates") }
         }
     }
 }

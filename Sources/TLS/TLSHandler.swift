@@ -23,6 +23,8 @@ public final class TLSHandler: ChannelDuplexHandler {
     private var state = State.unconnected
     private var hasInputEnded = false
     private var hasOutputEnded = false
+    /// What OpenSSL may still send by itself. It answers each attempt to renegotiate, also if nobody reads the answers.
+    private var replyBytesLeft = 16 << 10
     /// Written, and not encrypted yet.
     private var unsent: [ByteBuffer] = []
     private var promises: [EventLoopPromise<Void>] = []
@@ -84,6 +86,8 @@ public final class TLSHandler: ChannelDuplexHandler {
         let mayContinue = Result { () throws(TLSError) in try session.decrypt(into: &plain) }
         // All is taken, and the channel can use its buffer again.
         session.incoming = ByteBuffer()
+        replyBytesLeft -= session.outgoing.readableBytes
+        guard replyBytesLeft >= 0 else { return fail(.failed("the other side keeps asking for new keys"), context) }
         if plain.readableBytes > 0 { context.fireChannelRead(wrapInboundOut(plain)) }
         switch mayContinue {
         // OpenSSL may have something to answer, such as a change of keys.

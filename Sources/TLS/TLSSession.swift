@@ -159,7 +159,10 @@ final class TLSSession {
             return .untrusted(shown.map(Certificate.init), reason: reason.map { String(cString: $0) } ?? "")
         }
         guard case .signedForHost = context.trust else { return nil }
-        if let host, X509_check_host(shown, host, 0, 0, nil) == 1 { return nil }
+        // The common name counts only in a certificate without other names.
+        let hasNames = X509_get_ext_by_NID(shown, NID_subject_alt_name, -1) >= 0
+        let flags = UInt32(hasNames ? X509_CHECK_FLAG_NEVER_CHECK_SUBJECT : 0)
+        if let host, X509_check_host(shown, host, 0, flags, nil) == 1 { return nil }
         if let address = address?.ipAddress, X509_check_ip_asc(shown, address, 0) == 1 { return nil }
         let names = [host, address?.ipAddress].compactMap { $0 }.joined(separator: " or ")
         return .rejected("the other side's certificate does not name \(names.isEmpty ? "its host" : names)")

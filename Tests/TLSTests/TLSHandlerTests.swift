@@ -138,6 +138,8 @@ private func anonymous(trusting trust: TLSContext.Trust) throws -> TLSContext {
 
     @Test func aClientSendsNothingToAServerThatItDoesNotBelieve() throws {
         let (own, other) = (try Party(named: "DNS:db1.example,DNS:*.db.example"), try Party(named: "IP:192.0.2.7"))
+        // Its common name is "api".
+        let named = try Party(named: "IP:192.0.2.99")
         let cases: [(server: Party, trust: TLSContext.Trust, host: String?, objection: String?)] = [
             (own, .anybody, nil, nil),
             (own, .signed(by: own.authority), "elsewhere.example", nil),
@@ -150,6 +152,7 @@ private func anonymous(trusting trust: TLSContext.Trust) throws -> TLSContext {
             (own, .signedForHost(by: other.authority), "db1.example", "is not trusted"),
             (other, .signedForHost(by: other.authority), nil, nil),
             (other, .signedForHost(by: other.authority), "db1.example", nil),
+            (named, .signedForHost(by: named.authority), "api", "does not name api or"),
             (own, .judged { $0.count == 1 ? nil : "more than was given" }, nil, nil),
             (own, .judged { _ in "not this one" }, nil, "not this one"),
         ]

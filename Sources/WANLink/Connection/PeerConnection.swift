@@ -113,14 +113,16 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
         case .closing, .closed: return
         }
         write(.refusal, [ByteBuffer(string: String(reason.prefix(1_024)))], context: context)
-        finishAndClose(reason: "refused it: \(reason)", context: context)
+        finishAndClose(.all, reason: "refused it: \(reason)", context: context)
     }
 
-    /// Sends a last frame, then closes.
+    /// Sends a last frame, and reads on until the other side closes or the timeout ends. A closed socket would answer a ping
+    /// with a reset, and drop what it has not sent yet.
     func sendLast(_ type: FrameType, _ payload: ByteBuffer, reason: String) {
         guard isEstablished, let context else { return }
         write(type, [payload], context: context)
-        finishAndClose(reason: reason, context: context)
+        setReading(true)
+        finishAndClose(.output, reason: reason, context: context)
     }
 
     /// Closes at once; what is unsent is lost. The owner is told `reason`, later or before this returns.
@@ -138,10 +140,11 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
         close(reason: "no longer wanted")
     }
 
-    private func finishAndClose(reason: String, context: ChannelHandlerContext) {
+    private func finishAndClose(_ mode: CloseMode, reason: String, context: ChannelHandlerContext) {
         state = .closing(reason: reason)
         let channel = context.channel
-        context.writeAndFlush(wrapOutboundOut(ByteBuffer())).whenComplete { _ in channel.close(promise: nil) }
+        context.writeAndFlush(wrapOutboundOut(ByteBuffer())).whenComplete { _ in channel.close(mode: mode, promise: nil)
+        }
     }
 
     private func write(_ type: FrameType, _ parts: [ByteBuffer], context: ChannelHandlerContext) {
