@@ -41,14 +41,20 @@ extension LabTests {
         }
 
         @Test func aNewMemberBeginsWithTheDataWhenTheLogIsMuchLonger() throws {
-            try LabTests.withCluster("copy-or-log", nodes: 1) { cluster in
+            let settings = LabCluster.patientElections.merging(["link": ["compression = \"none\""]]) { $1 }
+            try LabTests.withCluster("copy-or-log", nodes: 1, settings: settings) { cluster in
                 let client = try cluster.leader().client()
                 try client.query("CREATE TABLE log (id INT PRIMARY KEY, b LONGBLOB)")
                 try client.query("CREATE TABLE kept (id INT PRIMARY KEY)")
                 try client.query("INSERT INTO kept SELECT seq FROM seq_1_to_1000")
                 try write(cluster, from: 0, megabytes: 480)
                 try client.query("TRUNCATE TABLE log")
-                let new = try cluster.addNode()
+                // The log flows until the copy begins. Over loopback all of it may have come by then.
+                let port = try FreePort.take()
+                let new = try cluster.addNode(more: ["node": ["advertise_address = \"127.0.0.1:\(port)\""]])
+                let relay = try TCPRelay(
+                    to: ("127.0.0.1", new.peerPort), port: port, line: Line(bytesPerSecond: 5 << 20))
+                defer { relay.close() }
                 let time = try ContinuousClock().measure {
                     try new.start(.join(cluster.nodes[0].address))
                     try cluster.waitUntilComplete()
