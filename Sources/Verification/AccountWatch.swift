@@ -24,6 +24,7 @@ package final class AccountWatch {
     /// A look costs some milliseconds, and more when there are thousands of accounts. Then it is rarer.
     private static let share = 0.01
     private static let pause = Duration.seconds(1)
+    private static let pauseMax = Duration.seconds(30)
     private static let pauseAfterFailure = Duration.seconds(10)
     private static let settleMax = Duration.seconds(3)
 
@@ -39,8 +40,11 @@ package final class AccountWatch {
             let begin = ContinuousClock.now
             do {
                 try await look()
+                // Without the comparison, which mostly waits for the other members.
+                let pause = min(max(Self.pause, (ContinuousClock.now - begin) / Self.share), Self.pauseMax)
+                if !changed.isEmpty { try await compare() }
                 complaint = ""
-                next = .now + max(Self.pause, (ContinuousClock.now - begin) / Self.share)
+                next = .now + pause
             } catch {
                 next = .now + Self.pauseAfterFailure
                 if !Task.isCancelled, "\(error)" != complaint {
@@ -71,12 +75,13 @@ package final class AccountWatch {
         runner?.close()
     }
 
+    private var scope: DefinitionScope { .accounts(except: [AgentAccount.name, driver.server.administration.user]) }
+
     private func look() async throws {
         let server = driver.server
         let session = runner ?? SQLRunner(server.administration, deadline: .seconds(10), name: "accounts")
         runner = session
-        let scope = DefinitionScope.accounts(except: [AgentAccount.name, server.administration.user])
-        let before = known
+        let (scope, before) = (scope, known)
         let found = try await session.run { session throws(SQLError) in
             try session.query("SET SESSION lock_wait_timeout = 1, sql_mode = '', time_zone = '+00:00'")
             let checksums = try SystemTable.accountChecksums(session)
@@ -86,11 +91,10 @@ package final class AccountWatch {
         known = found
         guard driver.isPrimary else { return changed = [] }
         if let before { changed.formUnion(before.definitions.differences(at: found.definitions).map(\.object)) }
-        if !changed.isEmpty { try await compare(scope) }
     }
 
     /// Leaves alone what differed before: then the leader may be the one that is wrong.
-    private func compare(_ scope: DefinitionScope) async throws {
+    private func compare() async throws {
         let others = context.consensus.raft.membership.members.count(where: \.role.hasDatabase) - 1
         // Those who join get a copy.
         guard others > 0 else { return changed = [] }
