@@ -86,7 +86,8 @@ extension LabTests {
             chmod(folder + "/mariadbd", 0o755)
             node.programs = folder
             try node.start(.bootstrap)
-            try cluster.waitUntilWritable()
+            // The agent's GRANT may still wait for its quorum. It is confirmed once a later write is.
+            try cluster.waitUntilWritable().client().query("CREATE TABLE t (id INT PRIMARY KEY)")
             try "".write(toFile: folder + "/slow", atomically: true, encoding: .utf8)
             node.signalDatabase(SIGKILL)
             func starts() -> Int { FileManager.default.contents(atPath: folder + "/starts")?.count ?? 0 }
