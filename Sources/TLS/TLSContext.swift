@@ -28,8 +28,10 @@ public final class TLSContext: @unchecked Sendable {  // OpenSSL lets threads sh
         guard let handle = SSL_CTX_new(TLS_method()) else { throw CertificateFailure("TLS cannot be set up") }
         self.handle = handle
         self.trust = trust
-        // Debian's default, 2, would refuse RSA keys of 1024 bits. A certificate's owner decides on that.
-        SSL_CTX_set_security_level(handle, 1)
+        // Debian's level, 2, refuses RSA keys of 1024 bits, and level 1 still refuses SHA-1, also in our own certificate. Where
+        // only the other side checks one, that is its decision. Versions and ciphers are set below.
+        let level: Int32 = if case .anybody = trust { 0 } else { 1 }
+        SSL_CTX_set_security_level(handle, level)
         guard wolfscale_configure_tls(handle, version == .v13 ? TLS1_3_VERSION : TLS1_2_VERSION) == 1,
             SSL_CTX_set_cipher_list(handle, Self.ciphersOf12) == 1,
             SSL_CTX_set_ciphersuites(handle, Self.ciphersOf13) == 1

@@ -161,6 +161,7 @@ public final class TLSHandler: ChannelDuplexHandler {
     private func endInput(_ context: ChannelHandlerContext) {
         guard state != .closed, !hasInputEnded else { return }
         hasInputEnded = true
+        // Only a channel that is closed already cannot tell.
         guard (try? context.channel.syncOptions?.getOption(.allowRemoteHalfClosure)) == true else {
             return close(context: context, mode: .all, promise: nil)
         }

@@ -192,6 +192,20 @@ private func anonymous(trusting trust: TLSContext.Trust) throws -> TLSContext {
         }
     }
 
+    @Test func aServerShowsACertificateWithSHA1AndTheClientDecides() throws {
+        let files = try TestCertificates()
+        defer { files.remove() }
+        let signing = "openssl x509 -req -sha1 -in api.csr -CA ca.pem -CAkey ca.key -out api.pem"
+        try Lab.run("sh", ["-c", "cd '\(files.folder)' && \(signing)"])
+        let identity = try TLSIdentity(certificateFile: files.certificate, keyFile: files.key)
+        let server = try TLSContext(identity, trusting: .anybody, from: .v12)
+        for (trust, accepts) in [(TLSContext.Trust.anybody, true), (.signed(by: .path(files.ca)), false)] {
+            let line = try Line(client: anonymous(trusting: trust), server: server)
+            try line.settle()
+            #expect(line.client.isEstablished == accepts, "\(line.client.errors)")
+        }
+    }
+
     @Test func plainTextIsNeverTakenForDecrypted() throws {
         let party = try Party()
         for isEstablished in [false, true] {
