@@ -67,6 +67,16 @@ public enum Lab {
         _ = try eventually(what, within: limit, every: interval) { try condition() ? true : nil } as Bool
     }
 
+    /// Makes a data directory.
+    public static func installDatabase(at directory: String, _ options: [String]) throws {
+        // A server that starts deletes the temporary tables in its `tmpdir`, those of other servers too.
+        let temporary = try makeFolder("install")
+        defer { try? FileManager.default.removeItem(atPath: temporary) }
+        try run(
+            "mariadb-install-db",
+            ["--no-defaults", "--datadir=\(directory)", "--tmpdir=\(temporary)", "--skip-test-db"] + options)
+    }
+
     /// Runs a program to its end.
     ///
     /// - Parameter limit: After it, the program is killed, and the error says what it had printed.

@@ -8,12 +8,7 @@ extension LabNode {
     public func attachDatabase(options: [String] = []) throws -> [String: [String]] {
         let server = folder + "/server"
         try FileManager.default.createDirectory(atPath: server, withIntermediateDirectories: true)
-        try Lab.run(
-            "mariadb-install-db",
-            [
-                "--no-defaults", "--datadir=\(server)/data", "--user=root", "--skip-test-db",
-                "--auth-root-authentication-method=socket",
-            ])
+        try Lab.installDatabase(at: server + "/data", ["--user=root", "--auth-root-authentication-method=socket"])
         let lines =
             [
                 "[mariadbd]", "user=root", "datadir=\(server)/data", "tmpdir=\(server)", "socket=\(server)/server.sock",

@@ -107,9 +107,11 @@ extension MariaDBServer {
         let target = "\(temporaryRoot)/template-\(name)"
         if FileManager.default.fileExists(atPath: target) { return target }
         let draft = "\(target).\(UUID().uuidString)"
-        try FileManager.default.createDirectory(atPath: temporaryRoot, withIntermediateDirectories: true)
+        try FileManager.default.createDirectory(atPath: draft + ".tmp", withIntermediateDirectories: true)
+        defer { removeIfPresent(draft + ".tmp") }
         try await run([
-            "mariadb-install-db", "--no-defaults", "--user=root", "--datadir=\(draft)", "--skip-test-db",
+            "mariadb-install-db", "--no-defaults", "--user=root", "--datadir=\(draft)", "--tmpdir=\(draft).tmp",
+            "--skip-test-db",
             "--auth-root-authentication-method=normal", "--innodb-log-file-size=64M", "--skip-name-resolve",
         ])
         // Another process may have been quicker: one of the two renames wins, and either is good.

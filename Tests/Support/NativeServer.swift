@@ -41,11 +41,11 @@ public final class NativeServer {
             try Lab.run("cp", ["-a", other.folder + "/data", folder + "/data"])
             return
         }
-        try Lab.run(
-            "mariadb-install-db",
+        try Lab.installDatabase(
+            at: folder + "/data",
             [
-                "--no-defaults", "--datadir=\(folder)/data", "--user=\(NSUserName())", "--skip-test-db",
-                "--auth-root-authentication-method=socket", "--auth-root-socket-user=\(NSUserName())",
+                "--user=\(NSUserName())", "--auth-root-authentication-method=socket",
+                "--auth-root-socket-user=\(NSUserName())",
             ])
     }
 

@@ -16,12 +16,7 @@ public final class OrdinaryServer {
         self.port = try port ?? FreePort.take()
         try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
         if installs {
-            try Lab.run(
-                "mariadb-install-db",
-                [
-                    "--no-defaults", "--datadir=\(folder)/data", "--skip-test-db",
-                    "--auth-root-authentication-method=socket",
-                ])
+            try Lab.installDatabase(at: folder + "/data", ["--auth-root-authentication-method=socket"])
         }
         let places = [
             "datadir=\(folder)/data", "socket=\(socket)", "pid_file=\(folder)/server.pid", "tmpdir=\(folder)",

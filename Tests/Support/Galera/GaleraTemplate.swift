@@ -34,11 +34,11 @@ enum GaleraTemplate {
 
     private static func make(_ draft: String, _ number: Int) throws {
         try FileManager.default.createDirectory(atPath: draft, withIntermediateDirectories: true)
-        try Lab.run(
-            "mariadb-install-db",
+        try Lab.installDatabase(
+            at: draft + "/data",
             [
-                "--no-defaults", "--user=root", "--datadir=\(draft)/data", "--skip-test-db",
-                "--auth-root-authentication-method=normal", "--innodb-log-file-size=16M", "--skip-name-resolve",
+                "--user=root", "--auth-root-authentication-method=normal", "--innodb-log-file-size=16M",
+                "--skip-name-resolve",
             ])
         // Accounts first, outside the cluster and its binlog.
         let accounts = """
@@ -76,7 +76,7 @@ enum GaleraTemplate {
         let process = try GuardedProcess(
             [
                 "/usr/sbin/mariadbd", "--no-defaults", "--user=root", "--datadir=\(draft)/data", "--socket=\(socket)",
-                "--skip-networking", "--log-error=\(draft)/err", "--innodb-buffer-pool-size=32M",
+                "--tmpdir=\(draft)", "--skip-networking", "--log-error=\(draft)/err", "--innodb-buffer-pool-size=32M",
             ] + arguments)
         defer { process.kill() }
         try Lab.eventually("the template's server is ready") {
