@@ -45,8 +45,7 @@ extension Raft {
         guard let peer = leadership?.peers[index] else { return }
         // Counted from an earlier time of the peer's clock, so it ends before the leader's own lease however long this travels.
         let trustedUntil = lease == 0 ? .zero : peer.clock?.advanced(byNanoseconds: lease) ?? .zero
-        let heartbeat = Heartbeat(
-            term: term, commit: min(committed, peer.match), sentAt: now, trustedUntil: trustedUntil)
+        let heartbeat = Heartbeat(term: term, commit: committed, sentAt: now, trustedUntil: trustedUntil)
         effects.send(.heartbeat(heartbeat), to: peer.peer)
         guard peer.isProbing else { return }
         leadership?.peers[index].isProbing = false

@@ -120,7 +120,7 @@ public struct AppendReply: Sendable, Hashable {
 /// Keeps the followers from electing another, and tells them the commit index.
 public struct Heartbeat: Sendable, Hashable {
     public var term: Term
-    /// Not beyond what the leader knows to be durable at this follower.
+    /// The leader's own, also if the follower has less: it must know how far it is behind (``Raft/isSettled``).
     public var commit: LSN
     /// The leader's clock when it sent this; comes back in the answer.
     public var sentAt: Instant

@@ -82,6 +82,25 @@ struct ReplicationTests {
         #expect(effects.committed == LSN(3))
     }
 
+    @Test("A follower that comes back and hears a heartbeat first knows that it is behind")
+    func settling() throws {
+        var cluster = TestCluster(voters(3))
+        cluster.elect(1)
+        try cluster.propose(at: 1)
+        cluster.pass(200)
+        cluster.cutOff = [node(3)]
+        for _ in 1...5 { try cluster.propose(at: 1) }
+        cluster.restart(3)
+        cluster.cutOff = []
+        cluster.isLost = { if case .append = $0 { true } else { false } }
+        cluster.pass(200)
+        #expect(cluster[3].leader == node(1))
+        #expect(!cluster[3].isSettled)
+        cluster.isLost = { _ in false }
+        cluster.pass(500)
+        #expect(cluster[3].isSettled && cluster[3].committed == cluster[1].committed)
+    }
+
     @Test("A report for a write that was truncated meanwhile is recognised by its term")
     func truncatedReport() {
         var raft = raft(2, term: 1)
