@@ -240,8 +240,8 @@ let package = Package(
         .testTarget(
             name: "KeeperTests",
             dependencies: [
-                "APIModel", "ClusterCore", "Keeper", "LabSupport", "MariaDBWire", "NodeRuntime", "Probes",
-                "ReplicatedLog", "Tables",
+                "APIModel", "ClusterCore", "Keeper", "LabSupport", "MariaDBClient", "MariaDBWire", "NodeRuntime",
+                "Probes", "ReplicatedLog", "Tables",
             ], swiftSettings: waiting),
         .testTarget(
             name: "BackupsTests",

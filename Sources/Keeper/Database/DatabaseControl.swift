@@ -61,7 +61,7 @@ package struct DatabaseControl: Sendable {
     /// Somebody may tell the channel to skip a transaction, or set another position, at this very moment. That is possible until the SQL
     /// thread runs, and this thread has nothing to apply before the I/O thread runs.
     /// - Returns: how many statements have started a thread.
-    private static func start(at position: GTIDPosition, _ session: SQLSession) throws(SQLError) -> UInt64 {
+    static func start(at position: GTIDPosition, _ session: SQLSession) throws(SQLError) -> UInt64 {
         var starts: UInt64 = 0
         while true {
             // With several GTID domains, the server refuses this statement, and also to skip anything.
@@ -70,6 +70,8 @@ package struct DatabaseControl: Sendable {
             }
             try session.query("START SLAVE SQL_THREAD")
             starts += 1
+            // A SET of the position that began before the thread ran is still under way. This question waits for it, the next does not.
+            _ = try DatabaseProbe.replicaChannels(session)
             let isThere = try DatabaseProbe.observe(session).slavePosition == position
             if isThere, try session.query("SELECT @@global.sql_slave_skip_counter").scalar == "0" { break }
             try session.query("STOP SLAVE SQL_THREAD")

@@ -1,8 +1,11 @@
 import ClusterCore
 import Foundation
+import LabSupport
 import Logging
+import MariaDBClient
 import MariaDBWire
 import NIOCore
+import Probes
 import ReplicatedLog
 import Testing
 
@@ -83,6 +86,37 @@ import Testing
             #expect(try place.transactions(in: folder) == nil)
             try Self.write([1, 2, 3], begun: 100, encrypted: true, to: first)
             #expect(try place.transactions(in: folder) == nil)
+        }
+    }
+
+    @Test func aPositionThatIsSetWhileTheChannelStartsIsPutBack() async throws {
+        try await MariaDBServer.withServer(id: 2) { server in
+            let root = SQLConfiguration(address: .unix(server.socket), user: "root", connectTimeout: .seconds(30))
+            let agent = SQLRunner(root, deadline: .seconds(120), name: "agent")
+            let administrator = SQLRunner(root, deadline: .seconds(120), name: "administrator")
+            defer { for runner in [agent, administrator] { runner.close() } }
+            let held = try #require(GTIDPosition("0-1-5"))
+            // It need not get any further than a refused login.
+            try await server.sql(
+                "CHANGE MASTER TO MASTER_HOST='127.0.0.1', MASTER_PORT=\(server.port), MASTER_USE_GTID=slave_pos")
+            for _ in 1...20 {
+                try await server.sql("STOP SLAVE; SET GLOBAL gtid_slave_pos = ''")
+                async let refusal = administrator.run { session -> UInt32 in
+                    do throws(SQLError) {
+                        while true {
+                            for text in ["0-1-5", "0-1-8"] {
+                                try session.query("SET GLOBAL gtid_slave_pos = '\(text)'")
+                            }
+                        }
+                    } catch { return error.errno }
+                }
+                try await agent.run { session throws(SQLError) in
+                    while try session.query("SELECT @@gtid_slave_pos").scalar == "" {}
+                    _ = try DatabaseControl.start(at: held, session)
+                }
+                #expect(try await refusal == 1198, "the channel runs")
+                #expect(try await server.value("SELECT @@gtid_slave_pos") == "0-1-5")
+            }
         }
     }
 }
