@@ -38,13 +38,13 @@ enum DatabaseSabotage: String, CaseIterable, Sendable {
         case .acknowledgesBeforeQuorum, .servesUncommitted, .forgetsToHold, .stopsPolitely, .keepsTail, .attachesAtEnd,
             .forgetsWhatIsLogged:
             1
-        case .skipsInspection, .trustsPositions: 2
+        case .skipsInspection, .trustsPositions: 5
         case .forgetsOwnProposals: 4
-        case .remembersOldServers: 7
+        case .remembersOldServers: 16
         case .takesLateForOrphans: 30
-        case .opensBeforeApplied: 46
-        case .forgetsOldAcknowledgements: 98
-        case .comparesTooSoon: 60
+        case .opensBeforeApplied: 10
+        case .forgetsOldAcknowledgements: 656
+        case .comparesTooSoon: 75
         }
     }
 }
