@@ -1,3 +1,5 @@
+import API
+import Agent
 import Backups
 import ClusterCore
 import Foundation
@@ -172,6 +174,80 @@ struct MachineChecks {
         if ServerProgram.find("mariadb-install-db") == nil {
             checks.append(
                 Check("mariadb-install-db", .failed, "mariadb-install-db is not installed (Debian: mariadb-server)"))
+        }
+        return checks
+    }
+}
+
+/// Whether the HTTP API's certificate and tokens can be used.
+struct APIChecks {
+    let configuration: Configuration
+
+    init(_ configuration: Configuration) { self.configuration = configuration }
+
+    func run() -> [Check] {
+        guard configuration.api.enabled else { return [] }
+        return certificate() + trust() + tokens()
+    }
+
+    private func certificate() -> [Check] {
+        if let problem = configuration.apiCertificateProblem { return [Check("api.tls", .failed, problem)] }
+        guard let files = configuration.apiCertificate else { return [] }
+        var checks: [Check] = []
+        do {
+            _ = try APISecurity(certificate: files.certificate, privateKey: files.privateKey)
+            checks.append(Check("api.tls", .ok, "the HTTP API speaks TLS with \(files.certificate)"))
+        } catch { checks.append(Check("api.tls", .failed, "api.tls: \(error.description)")) }
+        if let path = configuration.api.tlsPrivateKey, let mode = AgentLock.mode(of: path), mode & 0o077 != 0 {
+            checks.append(Check("permissions", .warning, "\(path) can be read by others; chmod 600 \(path)"))
+        }
+        return checks
+    }
+
+    private func trust() -> [Check] {
+        do {
+            _ = try APITrust(configuration.apiTrust)
+            return []
+        } catch { return [Check("api.tls_ca", .failed, "api.tls_ca: \(error.description)")] }
+    }
+
+    private func tokens() -> [Check] {
+        let file = APITokenFile(dataDirectory: configuration.node.dataDirectory)
+        do {
+            _ = try file.read()
+            return []
+        } catch { return [Check("api.tokens", .failed, error.description)] }
+    }
+}
+
+/// Whether the certificates that the configuration asks for can be used.
+struct TLSChecks {
+    let configuration: Configuration
+    var now = Date()
+
+    init(_ configuration: Configuration, now: Date = Date()) {
+        self.configuration = configuration
+        self.now = now
+    }
+
+    func run() -> [Check] {
+        if let problem = configuration.bindingProblem {
+            return [Check("node.bind_address", .failed, "node.bind_address: \(problem)")]
+        }
+        guard configuration.usesTLS else { return [] }
+        let files = configuration.tlsFiles
+        var checks: [Check] = []
+        do {
+            let material = try TLSLoader.load(files, node: configuration.node.id, now: now)
+            let left = material.certificate.daysLeft(at: now)
+            let text = "the members talk TLS; the certificate of \(configuration.node.id) ends in \(left) days"
+            checks.append(
+                CertificateExpiry.warning(material, now: now).map { Check("tls", .warning, $0) }
+                    ?? Check("tls", .ok, text))
+        } catch { checks.append(Check("tls", .failed, error.description)) }
+        for path in [files.privateKey, files.caKey] {
+            guard let mode = AgentLock.mode(of: path), mode & 0o077 != 0 else { continue }
+            checks.append(Check("permissions", .warning, "\(path) can be read by others; chmod 600 \(path)"))
         }
         return checks
     }

@@ -8,6 +8,7 @@ import NIOPosix
 import NodeRuntime
 import Probes
 import ReplicatedLog
+import WANLink
 
 /// What the driver hands to the rest of the node.
 @NodeLoop
@@ -272,4 +273,23 @@ extension BridgeDriver: GaleraSiteDelegate {
 
 extension LeadershipView {
     var isLeader: Bool { if case .leader = self { true } else { false } }
+}
+
+/// Which nodes of this site's Galera cluster applications reach through the proxies.
+extension BridgeDriver {
+    /// All sessions write at one node, so that they wait for each other's locks instead of failing when Galera certifies them.
+    package var writableNode: PeerAddress? {
+        guard isSource, bridge.site.takesWrites else { return nil }
+        return site.chosen.map(address)
+    }
+
+    /// The node with the channel: it alone can say which of the other site's transactions it has.
+    package var readableNode: PeerAddress? {
+        guard case .following(.running(let id)) = bridge.state else { return nil }
+        return address(site[id])
+    }
+
+    private func address(_ endpoint: SiteEndpoint) -> PeerAddress {
+        PeerAddress(host: endpoint.host, port: endpoint.port)
+    }
 }

@@ -211,3 +211,60 @@ extension SettingValue {
         }
     }
 }
+
+/// Finds the lines of keys in a TOML file, which the parser does not tell: good enough for `key = value` under
+/// `[section]`.
+struct LineFinder {
+    private var found: [String: [Int]] = [:]
+
+    init(_ text: String) {
+        var section = ""
+        for (index, line) in text.split(separator: "\n", omittingEmptySubsequences: false).enumerated() {
+            let line = line.drop { $0 == " " || $0 == "\t" }
+            if line.hasPrefix("[") {
+                section = line.drop { $0 == "[" }.prefix { $0 != "]" }.filter { $0 != " " && $0 != "\"" }
+                found[section, default: []].append(index + 1)
+            } else if !line.hasPrefix("#"), let equals = line.firstIndex(of: "=") {
+                let name = line[..<equals].filter { $0 != " " && $0 != "\t" && $0 != "\"" }
+                found[section.isEmpty ? name : "\(section).\(name)", default: []].append(index + 1)
+            }
+        }
+    }
+
+    /// - Parameter key: `section`, or `section.name`.
+    func line(of key: String, occurrence: Int = 0) -> Int? {
+        let lines = found[key] ?? key.lastIndex(of: ".").flatMap { found[String(key[..<$0])] } ?? []
+        return lines.indices.contains(occurrence) ? lines[occurrence] : lines.last
+    }
+}
+
+/// Finds what someone may have meant.
+package enum NearestKey {
+    /// The candidate with the smallest edit distance, if it is near enough to be a slip: a third of the length, at
+    /// least 2.
+    package static func of(_ word: String, in candidates: some Sequence<String>) -> String? {
+        let nearest = candidates.map { (word: $0, distance: distance(word, $0)) }
+            .min { ($0.distance, $0.word) < ($1.distance, $1.word) }
+        guard let nearest, nearest.distance <= max(2, word.count / 3) else { return nil }
+        return nearest.word
+    }
+
+    /// Levenshtein's distance, in which two swapped neighbours count as one change.
+    static func distance(_ a: String, _ b: String) -> Int {
+        let (a, b) = (Array(a.prefix(128)), Array(b.prefix(128)))
+        guard !a.isEmpty, !b.isEmpty else { return max(a.count, b.count) }
+        var before: [Int] = []
+        var previous = Array(0...b.count)
+        for i in 1...a.count {
+            var row = [i]
+            for j in 1...b.count {
+                let change = previous[j - 1] + (a[i - 1] == b[j - 1] ? 0 : 1)
+                var best = min(change, previous[j] + 1, row[j - 1] + 1)
+                if i > 1, j > 1, a[i - 1] == b[j - 2], a[i - 2] == b[j - 1] { best = min(best, before[j - 2] + 1) }
+                row.append(best)
+            }
+            (before, previous) = (previous, row)
+        }
+        return previous[b.count]
+    }
+}

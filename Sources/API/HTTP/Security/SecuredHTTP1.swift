@@ -1,6 +1,8 @@
+import HTTPTypes
 import HummingbirdCore
 import Logging
 import NIOCore
+import NIOHTTPTypes
 import TLS
 
 /// HTTP/1.1 behind TLS, whose certificate may be another one with each connection.
@@ -30,5 +32,20 @@ extension HTTPServerBuilder {
             guard let security else { return plain }
             return SecuredHTTP1(plain: plain, security: security)
         }
+    }
+}
+
+/// Answers `Expect: 100-continue`. Clients like curl wait a second for that before they send a large body.
+final class ContinueHandler: ChannelInboundHandler, RemovableChannelHandler {
+    typealias InboundIn = HTTPRequestPart
+    typealias OutboundOut = HTTPResponsePart
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        if case .head(let request) = unwrapInboundIn(data),
+            request.headerFields[.expect]?.lowercased() == "100-continue"
+        {
+            context.writeAndFlush(wrapOutboundOut(.head(HTTPResponse(status: .continue))), promise: nil)
+        }
+        context.fireChannelRead(data)
     }
 }

@@ -1,0 +1,135 @@
+import MariaDBClient
+
+/// One setting that the agent's promise rests on, and what the server has instead.
+public struct Requirement: Sendable, Hashable {
+    public enum Weight: String, Sendable, Hashable, Codable {
+        /// The agent does not serve without it.
+        case required
+        /// It works without, worse.
+        case advised
+    }
+
+    public var variable: String
+    public var wanted: String
+    /// Nil when the server has no such variable.
+    public var found: String?
+    public var weight: Weight
+    /// What goes wrong without it, in one sentence.
+    public var reason: String
+    /// The line that mends it, for the `[mariadb]` section of an option file; for a version, what to install.
+    public var remedy: String
+    /// Whether the server has it right.
+    public var isMet: Bool
+
+    public init(
+        variable: String, wanted: String, found: String?, weight: Weight, reason: String, remedy: String, isMet: Bool
+    ) {
+        self.variable = variable
+        self.wanted = wanted
+        self.found = found
+        self.weight = weight
+        self.reason = reason
+        self.remedy = remedy
+        self.isMet = isMet
+    }
+}
+
+/// What a server needs to become a primary whose commits wait for a majority.
+enum RequirementProfile {
+    struct Setting {
+        let variable: String
+        let wanted: String
+        /// Other values that serve as well, in upper case.
+        var alsoGood: Set<String> = []
+        var weight = Requirement.Weight.required
+        /// Only some releases have the variable; the others do right without it.
+        var isOptional = false
+        let reason: String
+    }
+
+    static let settings = binlog + [strictGTID] + heldCommits + durability
+
+    private static let binlog = [
+        Setting(variable: "log_bin", wanted: "ON", reason: "the cluster replicates the binlog"),
+        Setting(
+            variable: "binlog_format", wanted: "ROW",
+            reason: "statements with NOW(), UUID() or triggers can give other rows on other servers"),
+        Setting(
+            variable: "log_slave_updates", wanted: "ON",
+            reason: "otherwise this server cannot be compared with the log, and cannot take over"),
+        Setting(
+            variable: "binlog_checksum", wanted: "CRC32", reason: "otherwise damaged events are not noticed"),
+        Setting(
+            variable: "binlog_row_image", wanted: "FULL", alsoGood: ["NOBLOB"], weight: .advised,
+            reason: "otherwise rows that are lost in a failover cannot be exported completely"),
+        Setting(
+            variable: "log_bin_trust_function_creators", wanted: "ON",
+            reason: "otherwise a CREATE FUNCTION on another server stops replication here (error 1418)"),
+        Setting(
+            variable: "slave_connections_needed_for_purge", wanted: "0", weight: .advised, isOptional: true,
+            reason: "otherwise a server without replicas keeps its binlogs for ever"),
+    ]
+
+    private static let strictGTID = Setting(
+        variable: "gtid_strict_mode", wanted: "ON",
+        reason: "otherwise a transaction could be applied out of order")
+
+    private static let heldCommits = [
+        Setting(
+            variable: "rpl_semi_sync_master_wait_point", wanted: "AFTER_SYNC",
+            reason: "otherwise others see a row before a majority has it"),
+        Setting(
+            variable: "rpl_semi_sync_master_timeout", wanted: "18446744073709551615",
+            reason: "after a timeout, commits no longer wait for a majority"),
+        Setting(
+            variable: "rpl_semi_sync_master_wait_no_slave", wanted: "ON",
+            reason: "commits must wait even if the agent does not run"),
+        Setting(
+            variable: "rpl_semi_sync_slave_enabled", wanted: "ON",
+            reason: "otherwise the server does not take back its own transactions that it lost in a crash"),
+    ]
+
+    private static let durability = [
+        Setting(
+            variable: "sync_binlog", wanted: "1",
+            reason: "otherwise the binlog can lose confirmed transactions in a power failure"),
+        Setting(
+            variable: "innodb_flush_log_at_trx_commit", wanted: "1",
+            reason: "otherwise the tables can lose confirmed transactions in a power failure"),
+    ]
+}
+
+/// Compares a server's settings with what the agent needs; `wolfscale validate` prints the outcome.
+public enum RequirementCheck {
+    /// Asks the server. Blocks: call it from a runner's thread.
+    /// - Returns: all requirements, met or not, in a fixed order.
+    public static func run(_ session: SQLSession) throws(SQLError) -> [Requirement] {
+        let variables = try DatabaseProbe.variables(session, RequirementProfile.settings.map(\.variable))
+        let version = try session.query("SELECT @@version").scalar ?? ""
+        return [versionRequirement(version)]
+            + RequirementProfile.settings.map { setting in
+                let found = variables[setting.variable]
+                return Requirement(
+                    variable: setting.variable, wanted: setting.wanted, found: found, weight: setting.weight,
+                    reason: setting.reason, remedy: remedy(setting), isMet: isMet(setting, found))
+            }
+    }
+
+    private static func remedy(_ setting: RequirementProfile.Setting) -> String {
+        // log_bin takes a file name; ON would name the files "ON".
+        setting.variable == "log_bin" ? "log_bin = binlog" : "\(setting.variable) = \(setting.wanted)"
+    }
+
+    private static func isMet(_ setting: RequirementProfile.Setting, _ found: String?) -> Bool {
+        guard let found = found?.uppercased() else { return setting.isOptional }
+        return found == setting.wanted || setting.alsoGood.contains(found)
+    }
+
+    private static func versionRequirement(_ text: String) -> Requirement {
+        let wanted = "10.6.19, 10.11.9, 11.4.3 or later in its series"
+        return Requirement(
+            variable: "version", wanted: wanted, found: text, weight: .required,
+            reason: "after a crash, earlier releases keep writes that never had a majority",
+            remedy: "install MariaDB \(wanted)", isMet: ServerVersion(text)?.truncatesUnacknowledgedTail ?? false)
+    }
+}
