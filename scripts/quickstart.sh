@@ -1,18 +1,21 @@
 #!/usr/bin/env bash
 # Three hosts on this machine: starts them, writes, kills the leader, and shows that nothing was lost.
-#   scripts/quickstart.sh [--keep] [--dir DIRECTORY]
+#   scripts/quickstart.sh [--keep] [--release] [--dir DIRECTORY]
 # --keep leaves the cluster running and says how to reach it.
+# --release builds with optimisation, which takes longer. Once there is such a build, it is always used.
 set -euo pipefail
 # shellcheck source=scripts/lib/setup.sh
 . "$(dirname "$0")/lib/setup.sh"
 
 keep=no
+release=no
 dir=
 while [ $# -gt 0 ]; do
     case "$1" in
     --keep) keep=yes ;;
+    --release) release=yes ;;
     --dir) shift; dir=${1:?--dir needs a directory} ;;
-    *) die "unknown option $1; there are --keep and --dir DIRECTORY" ;;
+    *) die "unknown option $1; there are --keep, --release and --dir DIRECTORY" ;;
     esac
     shift
 done
@@ -21,10 +24,14 @@ need_server_packages
 wolfscale=${WOLFSCALE_BINARY:-/usr/bin/wolfscale}
 if [ -x "$wolfscale" ]; then
     say "using $wolfscale"
-else
+elif [ $release = yes ] || [ -x "$root/.build/release/wolfscale" ]; then
     need_build_packages
     build --product wolfscale || die "the build failed"
     wolfscale=$(bin_path)/wolfscale
+else
+    need_build_packages
+    build_quickly || die "the build failed"
+    echo "   This build is slower than the real one. To measure anything, add --release."
 fi
 
 [ -n "$dir" ] || dir=$(mktemp -d /tmp/wolfscale-quickstart.XXXXXX)

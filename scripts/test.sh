@@ -25,6 +25,11 @@ swift format lint --strict --recursive --parallel Package.swift Sources Tests
 scripts/structure.py
 shellcheck -x scripts/*.sh scripts/lib/*.sh topologies/*/*.sh
 if need_promtool; then promtool test rules dashboards/alerts.test.yml; else say "skipped: the alerts; no promtool"; fi
+if [ -z "$series" ] && [ $# = 0 ]; then
+    # Before the release build, so that in a fresh clone it makes its own, as it does for a newcomer.
+    say "the quickstart"
+    scripts/quickstart.sh
+fi
 build --build-tests || die "the build failed"
 WOLFSCALE_BINARY="$(bin_path)/wolfscale"
 export WOLFSCALE_BINARY
@@ -72,8 +77,6 @@ if need_minio; then
 else
     say "skipped: backups to MinIO; installing it needs micromamba"
 fi
-say "the quickstart"
-"$root/scripts/quickstart.sh"
 say "the topologies"
 "$root/topologies/standard-ha/run-local.sh" --demo --no-build
 "$root/topologies/two-sites/run-local.sh" --no-build

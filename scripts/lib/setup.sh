@@ -98,6 +98,18 @@ build() {
     return "${PIPESTATUS[0]}"
 }
 
+# Builds only the agent, and without optimisation: for a first look, not for measurements. Sets `wolfscale` to its path.
+# Its own folder keeps it from undoing a release build; SwiftNIO's checks for debugging stay off, as they are there.
+build_quickly() {
+    local options=(--package-path "$root" --scratch-path "$root/.build-quickstart" -c release -debug-info-format none
+        -Xswiftc -Onone -Xswiftc -assert-config -Xswiftc Release -Xcc -O0)
+    say "building (without optimisation; the first time takes a few minutes)"
+    swift build "${options[@]}" --product wolfscale 2>&1 | show_progress
+    [ "${PIPESTATUS[0]}" = 0 ] || return 1
+    # shellcheck disable=SC2034  # for the caller
+    wolfscale=$root/.build-quickstart/release/wolfscale
+}
+
 # Passes a build's messages on. Instead of its many steps, says every five seconds which one it has reached.
 show_progress() {
     local line='' part step=starting begun=$SECONDS said=$SECONDS
