@@ -21,7 +21,8 @@ while [ $# -gt 0 ]; do
 done
 
 need_server_packages
-wolfscale=${WOLFSCALE_BINARY:-/usr/bin/wolfscale}
+# An empty WOLFSCALE_BINARY asks for a build of these sources, also where the package is installed.
+wolfscale=${WOLFSCALE_BINARY-/usr/bin/wolfscale}
 if [ -x "$wolfscale" ]; then
     say "using $wolfscale"
 elif [ $release = yes ] || [ -x "$root/.build/release/wolfscale" ]; then

@@ -28,7 +28,7 @@ if need_promtool; then promtool test rules dashboards/alerts.test.yml; else say 
 if [ -z "$series" ] && [ $# = 0 ]; then
     # Before the release build, so that in a fresh clone it makes its own, as it does for a newcomer.
     say "the quickstart"
-    scripts/quickstart.sh
+    WOLFSCALE_BINARY='' scripts/quickstart.sh
 fi
 build --build-tests || die "the build failed"
 WOLFSCALE_BINARY="$(bin_path)/wolfscale"

@@ -32,7 +32,8 @@ struct CertIssueCommand: ParsableCommand {
 
     func validate() throws {
         guard (1...CertificateAuthority.authorityDays).contains(days) else {
-            throw ValidationError("--days \(days): from 1 to \(CertificateAuthority.authorityDays)")
+            throw ValidationError(
+                "--days \(days) is not possible: give a number from 1 to \(CertificateAuthority.authorityDays)")
         }
     }
 
@@ -79,7 +80,8 @@ struct CertTokenCommand: ParsableCommand {
 
     func validate() throws {
         guard DurationArgument.seconds(valid, atMost: Self.secondsMax) != nil else {
-            throw ValidationError("--valid \(valid): a number and s, m, h or d, up to 7d")
+            throw ValidationError(
+                "--valid \(valid) is not possible: give a time such as 90s, 30m, 1h or 2d, at most 7d")
         }
     }
 

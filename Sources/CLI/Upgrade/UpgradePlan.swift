@@ -197,8 +197,7 @@ struct WayBack: Equatable, CustomStringConvertible {
         let waiting = hosts.compactMap { $0.software?.installedVersion?.series }.filter { $0 > newest }.max()
         if let waiting {
             description =
-                "You can go back: no database was opened by MariaDB \(waiting) yet. Until then, installing MariaDB \(newest) again "
-                + "is enough."
+                "You can go back: no database was opened by MariaDB \(waiting) yet. To go back now, install MariaDB \(newest) again."
         } else {
             description =
                 "You can go back to another release of MariaDB \(newest): install it and run `sudo systemctl restart wolfscale`. "
