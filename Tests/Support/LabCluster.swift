@@ -100,20 +100,23 @@ public final class LabCluster: @unchecked Sendable {
         try waitUntilComplete()
     }
 
-    /// Waits until every node is a voter, or what it was configured as, and its database does its part.
+    /// Waits until every node is a voter, or what it was configured as, and has applied what was committed by then.
     ///
     /// - Parameter allowingLag: Whether a follower may still be applying; under constant load it may always be.
     public func waitUntilComplete(within limit: Duration = .seconds(240), allowingLag: Bool = false) throws {
         let good = allowingLag ? ["active", "lagging"] : ["active"]
+        var goal: Int?
         try Lab.eventually("every node is active", within: limit, every: .milliseconds(100)) {
-            let leader = try leaderNow()
-            let answer = try leader.http("GET", "/cluster/nodes")
-            guard let list = try JSONSerialization.jsonObject(with: answer.body) as? [[String: Any]] else {
-                return false
-            }
-            guard list.count == nodes.count && list.allSatisfy({ good.contains($0["state"] as? String ?? "") }) else {
-                throw LabError(String(decoding: answer.body, as: UTF8.self))
-            }
+            let answer = try leaderNow().http("GET", "/cluster/nodes")
+            let otherwise = LabError(String(decoding: answer.body, as: UTF8.self))
+            guard let list = try JSONSerialization.jsonObject(with: answer.body) as? [[String: Any]],
+                list.count == nodes.count, list.allSatisfy({ good.contains($0["state"] as? String ?? "") })
+            else { throw otherwise }
+            if allowingLag { return true }
+            // An active member may still be a thousand entries behind.
+            let applied = list.map { $0["applied_lsn"] as? Int ?? 0 }
+            goal = goal ?? applied.max()
+            guard applied.allSatisfy({ $0 >= goal ?? 0 }) else { throw otherwise }
             return true
         }
     }
