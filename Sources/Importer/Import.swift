@@ -231,11 +231,11 @@ package final class Import {
             throw AdministrationError.refused(reason: "the import from \(source.host) is finished; its data stays")
         }
         let administration = driver.server.administration
-        let login = source.login(
-            password: try SealedText.open(source.sealedPassword, key: context.identity.clusterSecret))
+        let key = context.identity.clusterSecret
         let notes = try await BlockingThread.run("import-abort") {
             var notes: [String] = []
             do {
+                let login = source.login(password: try SealedText.open(source.sealedPassword, key: key))
                 if state.record.hasClosedSource {
                     try ImportSource.reopen(state.record, login)
                 } else {
@@ -244,7 +244,7 @@ package final class Import {
             } catch {
                 guard keepingData else {
                     throw ImportError(
-                        "\(source.host) does not answer as it should, so the cluster may have the only copy of its data: \(error). "
+                        "\(source.host) cannot be asked, so the cluster may have the only copy of its data: \(error). "
                             + "`wolfscale import abort --keep-data` ends the import and keeps the data")
                 }
                 notes.append("\(source.host) may still be read-only. Run there: SET GLOBAL read_only = OFF")
@@ -308,7 +308,8 @@ enum SealedText {
     }
 
     static func open(_ sealed: String, key: [UInt8]) throws -> String {
-        guard let data = Data(base64Encoded: sealed) else { throw ImportError("the stored password is damaged") }
-        return String(decoding: try SealingKey(Digest.sha256(key)).open(Array(data)), as: UTF8.self)
+        guard let data = Data(base64Encoded: sealed), let text = try? SealingKey(Digest.sha256(key)).open(Array(data))
+        else { throw ImportError("the stored password of the source is damaged, or belongs to another cluster") }
+        return String(decoding: text, as: UTF8.self)
     }
 }

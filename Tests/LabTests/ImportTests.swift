@@ -187,6 +187,18 @@ extension LabTests {
                     let left = try node.administrator().query("SHOW DATABASES LIKE 'old'").rows
                     #expect(left.isEmpty, "what was copied is removed")
                     #expect(try SQLSession(login).query("SELECT COUNT(*) FROM old.t").scalar == "1")
+
+                    try cluster.command(node, arguments)
+                    try Lab.eventually("it follows the source") {
+                        try cluster.command(node, ["import", "status", "--json"]).contains("following")
+                    }
+                    try node.administrator().query(
+                        "UPDATE mysql.wolfscale_import SET record = JSON_REPLACE(record, '$.source.sealedPassword', 'AAAA')"
+                    )
+                    let damaged = try cluster.command(node, ["import", "abort", "--yes"], expecting: 1)
+                    #expect(damaged.contains("stored password") && damaged.contains("--keep-data"), "\(damaged)")
+                    try cluster.command(node, ["import", "abort", "--yes", "--keep-data"])
+                    #expect(try node.administrator().query("SELECT COUNT(*) FROM old.t").scalar == "1")
                 }
             }
         }
