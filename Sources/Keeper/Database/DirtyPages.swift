@@ -1,6 +1,4 @@
-import Foundation
 import MariaDBClient
-import Probes
 
 /// Changed pages that are in the server's memory only.
 enum DirtyPages {
@@ -12,30 +10,32 @@ enum DirtyPages {
         let runner = SQLRunner(login, deadline: limit + .seconds(5), name: "dirty-pages")
         defer { runner.close(interrupting: false) }
         try await runner.run { session throws(SQLError) in
-            let usual = try session.query("SELECT @@GLOBAL.innodb_max_dirty_pages_pct").scalar ?? "90"
-            try session.query("SET GLOBAL innodb_max_dirty_pages_pct = 0")
-            let result: Result<Void, SQLError>
-            do throws(SQLError) { result = .success(try wait(session, until: .now + limit)) } catch {
-                result = .failure(error)
-            }
-            try session.query("SET GLOBAL innodb_max_dirty_pages_pct = \(usual)")
-            try result.get()
+            // With ORACLE, blocks have another syntax.
+            try session.query("SET SESSION sql_mode = ''")
+            try session.query(statement(within: limit))
         }
     }
 
-    /// Under load, there are always new ones. The server writes the oldest first, so it is enough that it writes as many as there were.
-    private static func wait(_ session: SQLSession, until end: ContinuousClock.Instant) throws(SQLError) {
-        var pages = try count(session)
-        let goal = pages.written + pages.dirty
-        while pages.dirty >= fewEnough, pages.written < goal, ContinuousClock.now < end {
-            usleep(50_000)
-            pages = try count(session)
-        }
+    /// One statement, so that the server puts the setting back also if the agent dies meanwhile.
+    ///
+    /// Under load, there are always new pages. The server writes the oldest first, so it is enough that it writes as many as there were.
+    static func statement(within limit: Duration) -> String {
+        let (dirty, written) = (pages("DIRTY"), pages("FLUSHED"))
+        return """
+            BEGIN NOT ATOMIC
+            DECLARE usual DOUBLE DEFAULT @@global.innodb_max_dirty_pages_pct;
+            DECLARE goal BIGINT DEFAULT \(written) + \(dirty);
+            DECLARE rounds INT DEFAULT \(Int(limit / .milliseconds(50)));
+            SET GLOBAL innodb_max_dirty_pages_pct = 0;
+            WHILE rounds > 0 AND \(dirty) >= \(fewEnough) AND \(written) < goal DO
+                SET rounds = rounds - 1 + SLEEP(0.05);
+            END WHILE;
+            SET GLOBAL innodb_max_dirty_pages_pct = usual;
+            END
+            """
     }
 
-    private static func count(_ session: SQLSession) throws(SQLError) -> (dirty: Int, written: Int) {
-        let prefix = "Innodb_buffer_pool_pages_"
-        let pages = try DatabaseProbe.status(session, like: prefix + "%").compactMapValues { Int($0) }
-        return (pages[prefix + "dirty"] ?? 0, pages[prefix + "flushed"] ?? 0)
+    private static func pages(_ kind: String) -> String {
+        "(SELECT VARIABLE_VALUE + 0 FROM information_schema.GLOBAL_STATUS WHERE VARIABLE_NAME = 'INNODB_BUFFER_POOL_PAGES_\(kind)')"
     }
 }
