@@ -48,7 +48,8 @@ extension LabTests {
                 try cluster.leader().client().query("INSERT INTO acts (v) VALUES (7)")
                 let written = try cluster.position(cluster.leader())
                 try Lab.eventually("the follower is past it") {
-                    try session.query("SELECT @@gtid_slave_pos").scalar == written
+                    if try session.query("SELECT @@gtid_slave_pos").scalar == written { return true }
+                    throw LabError("\(written): \(try session.query("SHOW SLAVE STATUS").rows)")
                 }
                 #expect(try session.query("SELECT COUNT(*) FROM shop.acts").scalar == "0", "it was skipped")
 
@@ -64,6 +65,30 @@ extension LabTests {
                     try requireEqual(cluster)
                     return true
                 }
+            }
+        }
+
+        @Test func aChannelThatFailsWhileRepairsArePausedIsReported() throws {
+            try LabTests.withCluster("paused", settings: LabCluster.quickElections) { cluster in
+                try AdministratorAct.prepare(cluster)
+                try cluster.waitUntilApplied()
+                let replica = try #require(try cluster.followers().first)
+                try cluster.command(replica, ["pause", "--for", "1h"])
+                let session = try replica.administrator(database: "shop")
+                try session.query("SET SESSION sql_log_bin = 0")
+                try session.query("RENAME TABLE acts TO aside")
+                try cluster.leader().client().query("INSERT INTO acts (v) VALUES (7)")
+                try Lab.eventually("the status names the error") {
+                    let status = try cluster.command(replica, ["status"], expecting: nil)
+                    guard status.contains("error 1146") else { throw LabError(status) }
+                    return true
+                }
+                #expect(try replica.http("GET", "/health").status == 503)
+
+                try session.query("RENAME TABLE aside TO acts")
+                try cluster.command(replica, ["resume"])
+                try cluster.waitUntilComplete()
+                try cluster.requireEqual()
             }
         }
 

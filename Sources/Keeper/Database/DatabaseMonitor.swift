@@ -160,6 +160,8 @@ package final class DatabaseMonitor {
         if own.stray == nil, let failure = channel?.sqlFailure ?? channel?.ioFailure, channel?.isRunning == false {
             try await driver.noteEmptiedTable(failure)
             driver.channelStopped(at: seen.slavePosition, "error \(failure.errno): \(failure.message)")
+            // The rules leave a failed channel to the driver, and would find nothing wrong.
+            if driver.isPaused, role == .replica { return }
         }
         guard let role, role == driver.serverRole else { return vainSince = nil }
         if role == .primary, seen.semiSync.clients > 1 { driver.stopForeignReplicas() }
