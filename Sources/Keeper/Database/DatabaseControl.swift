@@ -71,9 +71,11 @@ package struct DatabaseControl: Sendable {
             try session.query("START SLAVE SQL_THREAD")
             starts += 1
             // A SET of the position that began before the thread ran is still under way. This question waits for it, the next does not.
-            _ = try DatabaseProbe.replicaChannels(session)
+            let channel = try DatabaseProbe.replicaChannels(session).first { $0.name.isEmpty }
             let isThere = try DatabaseProbe.observe(session).slavePosition == position
-            if isThere, try session.query("SELECT @@global.sql_slave_skip_counter").scalar == "0" { break }
+            // The I/O thread will ask for what the position was as that statement began, whatever it is now.
+            let beginsThere = channel?.receivedPosition == position
+            if isThere, beginsThere, try session.query("SELECT @@global.sql_slave_skip_counter").scalar == "0" { break }
             try session.query("STOP SLAVE SQL_THREAD")
             if !isThere { try session.query("SET GLOBAL gtid_slave_pos = '\(position)'") }
         }

@@ -99,8 +99,10 @@ import Testing
             // It need not get any further than a refused login.
             try await server.sql(
                 "CHANGE MASTER TO MASTER_HOST='127.0.0.1', MASTER_PORT=\(server.port), MASTER_USE_GTID=slave_pos")
-            for _ in 1...20 {
-                try await server.sql("STOP SLAVE; SET GLOBAL gtid_slave_pos = ''")
+            for _ in 1...100 {
+                try await agent.run { session throws(SQLError) in
+                    for statement in ["STOP SLAVE", "SET GLOBAL gtid_slave_pos = ''"] { try session.query(statement) }
+                }
                 async let refusal = administrator.run { session -> UInt32 in
                     do throws(SQLError) {
                         while true {
@@ -115,7 +117,11 @@ import Testing
                     _ = try DatabaseControl.start(at: held, session)
                 }
                 #expect(try await refusal == 1198, "the channel runs")
-                #expect(try await server.value("SELECT @@gtid_slave_pos") == "0-1-5")
+                let channel = try await agent.run { session throws(SQLError) in
+                    try DatabaseProbe.replicaChannels(session).first
+                }
+                #expect(channel?.appliedPosition == held)
+                #expect(channel?.receivedPosition == held, "where it asks the relay to begin")
             }
         }
     }
