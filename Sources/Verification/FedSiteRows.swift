@@ -66,8 +66,9 @@ package final class FedSiteRows {
         defer { goOn() }
         bridge.relay.limit = max(held, lsn)
         let endpoint = bridge.site[holder]
+        var applied = ""
         while bridge.relay.limit != nil {
-            let applied = try await endpoint.control.query("SELECT @@global.gtid_binlog_pos").scalar ?? ""
+            applied = try await endpoint.control.query("SELECT @@global.gtid_binlog_pos").scalar ?? ""
             if GTIDPosition(applied)?.covers(gtid) == true {
                 let opened = try await RowSnapshot(bridge.login(to: endpoint))
                 let seen = opened.position[gtid.domain]
@@ -83,7 +84,9 @@ package final class FedSiteRows {
             }
             try await Task.sleep(for: .milliseconds(10))
         }
-        throw KeeperError.wrongState("\(endpoint.name) did not apply \(gtid) in time")
+        throw KeeperError.wrongState(
+            "\(endpoint.name) is too far behind: it is at \(applied), and needs \(gtid). Wait until `wolfscale status` shows little lag"
+        )
     }
 
     private func expire() {

@@ -226,7 +226,9 @@ struct BridgeTests {
             try writer.query("CREATE TABLE codes (id BINARY(8) PRIMARY KEY, t TEXT CHARACTER SET latin1, f FLOAT)")
             try writer.query("INSERT INTO codes SELECT RANDOM_BYTES(8), 'ä', RAND() FROM seq_1_to_50000")
             for id in 900_001...900_003 { try writer.query("INSERT INTO appends VALUES (\(id), 'a1', 'as it was')") }
-            let workload = BridgeWorkload(lab: lab, clients: 4)
+            try lab.waitUntilEqualPositions(from: lab.a)
+            // No more than the one applier of the other site keeps up with, also on a busy machine.
+            let workload = BridgeWorkload(lab: lab, clients: 2, restMicroseconds: 20_000)
             workload.start()
             defer { workload.stop() }
             func verify(_ agent: LabNode, _ options: [String] = [], expecting status: Int32 = 0) throws -> String {
