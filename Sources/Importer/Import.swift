@@ -244,8 +244,9 @@ package final class Import {
             } catch {
                 guard keepingData else {
                     throw ImportError(
-                        "\(source.host) cannot be asked, so the cluster may have the only copy of its data: \(error). "
-                            + "`wolfscale import abort --keep-data` ends the import and keeps the data")
+                        "the import was not aborted: the agent cannot use the source \(source.host) (\(error)), so the cluster may "
+                            + "have the only copy of the data. To end the import and keep the data, run "
+                            + "`wolfscale import abort --keep-data`")
                 }
                 notes.append("\(source.host) may still be read-only. Run there: SET GLOBAL read_only = OFF")
             }

@@ -85,7 +85,7 @@ package final class FedSiteRows {
             try await Task.sleep(for: .milliseconds(10))
         }
         throw KeeperError.wrongState(
-            "\(endpoint.name) is too far behind: it is at \(applied), and needs \(gtid). Wait until `wolfscale status` shows little lag"
+            "\(endpoint.name) is too far behind: it is at \(applied), and needs \(gtid). It must be less than \(Self.holdMax.components.seconds) seconds behind; `wolfscale status` shows the lag"
         )
     }
 

@@ -16,7 +16,8 @@ enum DirtyPages {
         }
     }
 
-    /// One statement, so that the server puts the setting back also if the agent dies meanwhile.
+    /// One statement, so that the server puts the setting back also if the agent dies meanwhile. A setting of 0 is left alone: the
+    /// statement of that agent may still run.
     ///
     /// Under load, there are always new pages. The server writes the oldest first, so it is enough that it writes as many as there were.
     static func statement(within limit: Duration) -> String {
@@ -26,11 +27,11 @@ enum DirtyPages {
             DECLARE usual DOUBLE DEFAULT @@global.innodb_max_dirty_pages_pct;
             DECLARE goal BIGINT DEFAULT \(written) + \(dirty);
             DECLARE rounds INT DEFAULT \(Int(limit / .milliseconds(50)));
-            SET GLOBAL innodb_max_dirty_pages_pct = 0;
+            IF usual > 0 THEN SET GLOBAL innodb_max_dirty_pages_pct = 0; END IF;
             WHILE rounds > 0 AND \(dirty) >= \(fewEnough) AND \(written) < goal DO
                 SET rounds = rounds - 1 + SLEEP(0.05);
             END WHILE;
-            SET GLOBAL innodb_max_dirty_pages_pct = usual;
+            IF usual > 0 THEN SET GLOBAL innodb_max_dirty_pages_pct = usual; END IF;
             END
             """
     }

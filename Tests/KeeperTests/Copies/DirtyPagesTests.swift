@@ -6,6 +6,13 @@ import Testing
 
 @Suite struct DirtyPagesTests {
     private static let setting = "SELECT ROUND(@@global.innodb_max_dirty_pages_pct)"
+    /// Writing the pages takes many seconds then.
+    private static let slowDisk = "SET GLOBAL innodb_io_capacity = 100, innodb_io_capacity_max = 100;"
+
+    /// By a client program, which ends when the task is cancelled.
+    private static func send(within limit: Duration, to server: MariaDBServer) async throws -> [[String]] {
+        try await server.sql("DELIMITER //\n\(DirtyPages.statement(within: limit))//")
+    }
 
     private static func changes(rows: Int) -> String {
         """
@@ -28,15 +35,27 @@ import Testing
 
     @Test func theSettingIsPutBackAlthoughTheClientIsGone() async throws {
         try await MariaDBServer.withServer(id: 1) { server in
-            // So slowly that it takes many seconds.
-            try await server.sql(
-                "SET GLOBAL innodb_io_capacity = 100, innodb_io_capacity_max = 100;" + Self.changes(rows: 120_000))
-            let client = Task { try await server.sql("DELIMITER //\n\(DirtyPages.statement(within: .seconds(120)))//") }
+            try await server.sql(Self.slowDisk + Self.changes(rows: 120_000))
+            let client = Task { try await Self.send(within: .seconds(120), to: server) }
             try await MariaDBServer.eventually("it has begun") { try await server.value(Self.setting) == "0" }
             client.cancel()
             await #expect(throws: (any Error).self) { try await client.value }
             try await server.sql("SET GLOBAL innodb_io_capacity_max = 10000, innodb_io_capacity = 10000")
             try await MariaDBServer.eventually("it is put back") { try await server.value(Self.setting) == "77" }
+        }
+    }
+
+    /// The statement of an agent that has died may still run when the next agent prepares a copy.
+    @Test func theSettingOfAnEarlierStatementIsNotTakenForTheUsualOne() async throws {
+        try await MariaDBServer.withServer(id: 1) { server in
+            try await server.sql(Self.slowDisk + Self.changes(rows: 120_000))
+            try await server.sql("SET GLOBAL innodb_max_dirty_pages_pct = 0")
+            let before = try await server.status("Com_compound_sql")
+            async let written = Self.send(within: .seconds(3), to: server)
+            try await MariaDBServer.eventually("it has begun") { try await server.status("Com_compound_sql") > before }
+            try await server.sql("SET GLOBAL innodb_max_dirty_pages_pct = 77")
+            _ = try await written
+            #expect(try await server.value(Self.setting) == "77")
         }
     }
 }
