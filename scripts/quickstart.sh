@@ -210,6 +210,7 @@ if [ $keep = yes ]; then
     for node in 1 2 3; do
         echo "   node-$node: http://127.0.0.1:${api[$node]}/status   mariadb -h 127.0.0.1 -P ${sql[$node]} -u app -papp-secret shop"
     done
+    echo "   These are the databases themselves, without the proxy: only the leader's takes writes. Now node-$leader leads."
     echo "   stop it: kill ${agent[*]}   (data in $dir)"
 else
     say "done; everything is stopped and removed"
