@@ -352,6 +352,7 @@ package struct ManagedServer: DatabaseServer {
         let process = Process()
         process.executableURL = URL(fileURLWithPath: program)
         process.arguments = arguments
+        process.environment = ChildProcess.environment()
         let pipe = Pipe()
         process.standardError = pipe
         if let output {

@@ -5,6 +5,14 @@ import Glibc
 /// Starts children that inherit nothing of ours but their output. `Foundation.Process` will not do: its children hold the sockets by
 /// which it notices their end, so a daemon that a command leaves behind would keep it waiting for ever.
 package enum ChildProcess {
+    /// The environment of a program that the agent starts. Other programs get neither our settings, which may hold secrets, nor the
+    /// keys of the backup bucket. No child gets systemd's socket: `mariadbd` would report its own state as that of the service.
+    package static func environment(isOwn: Bool = false) -> [String: String] {
+        ProcessInfo.processInfo.environment.filter { name, _ in
+            name != "NOTIFY_SOCKET" && (isOwn || !["WOLFSCALE_", "AWS_"].contains(where: name.hasPrefix))
+        }
+    }
+
     /// Starts `arguments[0]` in a process group of its own.
     ///
     /// - Parameters:
@@ -42,13 +50,8 @@ package enum ChildProcess {
             &attributes,
             Int16(POSIX_SPAWN_SETPGROUP) | Int16(POSIX_SPAWN_SETSIGMASK) | Int16(POSIX_SPAWN_SETSIGDEF))
         var argv: [UnsafeMutablePointer<CChar>?] = arguments.map { strdup($0) } + [nil]
-        // Our settings are none of the child's: there may be secrets among them, and another agent would take them for its own.
-        // Neither are the keys of the backups' bucket.
         var environment: [UnsafeMutablePointer<CChar>?] =
-            ProcessInfo.processInfo.environment.filter {
-                isOwn || !["WOLFSCALE_", "AWS_"].contains(where: $0.key.hasPrefix)
-            }
-            .map { strdup("\($0.key)=\($0.value)") } + [nil]
+            Self.environment(isOwn: isOwn).map { strdup("\($0.key)=\($0.value)") } + [nil]
         defer { for text in argv + environment { free(text) } }
         var pid: pid_t = 0
         let code = posix_spawn(&pid, arguments[0], &actions, &attributes, &argv, &environment)
