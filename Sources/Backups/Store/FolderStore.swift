@@ -1,4 +1,3 @@
-import CoreFoundation
 import Foundation
 import Glibc
 import NodeRuntime
@@ -101,10 +100,9 @@ struct FolderStore: BackupStore {
         try requireFolder()
         let files = FileManager.default
         for name in files.enumerator(atPath: folder)?.compactMap({ $0 as? String }) ?? [] where name.hasSuffix(".new") {
-            let path = folder + "/" + name
-            var status = stat()
-            guard stat(path, &status) == 0,
-                Date().timeIntervalSince1970 - Double(status.st_mtim.tv_sec) > Self.unfinishedSecondsMax
+            // Another member may have renamed the file since it was listed.
+            guard let modified = try? files.attributesOfItem(atPath: folder + "/" + name)[.modificationDate] as? Date,
+                Date().timeIntervalSince(modified) > Self.unfinishedSecondsMax
             else { continue }
             try delete(name)
         }
