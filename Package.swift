@@ -10,21 +10,13 @@ let strict: [SwiftSetting] =
         .swiftLanguageMode(.v6),
         .enableUpcomingFeature("ExistentialAny"),
         .enableUpcomingFeature("MemberImportVisibility"),
-        // Tests run on the release build. Said here and not on the command line, so that the libraries are built as anybody builds them:
-        // with it SwiftNIO's internal calls can't be bound early, which costs the proxy a tenth of its processor time.
-        .unsafeFlags(["-enable-testing"], .when(configuration: .release)),
     ]
-
-/// For code that waits for people or for servers: optimising it triples its build, and saves no time that anybody notices.
-/// What loops over rows or bytes belongs in another module.
-let waiting = strict + [.unsafeFlags(["-Onone"], .when(configuration: .release))]
 
 let nioCore: Target.Dependency = .product(name: "NIOCore", package: "swift-nio")
 let nioPosix: Target.Dependency = .product(name: "NIOPosix", package: "swift-nio")
 let nioEmbedded: Target.Dependency = .product(name: "NIOEmbedded", package: "swift-nio")
-/// For tests only: another implementation of TLS to talk to.
-let nioSSL: Target.Dependency = .product(name: "NIOSSL", package: "swift-nio-ssl")
 let logging: Target.Dependency = .product(name: "Logging", package: "swift-log")
+let argumentParser: Target.Dependency = .product(name: "ArgumentParser", package: "swift-argument-parser")
 let deques: Target.Dependency = .product(name: "DequeModule", package: "swift-collections")
 
 let package = Package(
@@ -35,12 +27,10 @@ let package = Package(
     ],
     dependencies: [
         .package(url: "https://github.com/apple/swift-nio", from: "2.101.2"),
-        .package(url: "https://github.com/apple/swift-nio-ssl", from: "2.30.0"),
         .package(url: "https://github.com/apple/swift-log", from: "1.16.2"),
         .package(url: "https://github.com/apple/swift-argument-parser", from: "1.8.2"),
         .package(url: "https://github.com/apple/swift-collections", from: "1.6.0"),
         .package(url: "https://github.com/swift-server/swift-service-lifecycle", from: "2.13.0"),
-        .package(url: "https://github.com/swift-server/async-http-client", from: "1.37.0"),
         .package(url: "https://github.com/hummingbird-project/hummingbird", from: "2.28.1", traits: ["FullFoundation"]),
         .package(url: "https://github.com/LebJe/TOMLKit", from: "0.6.0"),
     ],
@@ -98,7 +88,7 @@ let package = Package(
         .target(name: "Tables", dependencies: ["ClusterCore", "MariaDBClient"], swiftSettings: strict),
 
         // What the HTTP API is asked and answers. Most modules need these types, and not the server.
-        .target(name: "APIModel", dependencies: ["ClusterCore"], swiftSettings: waiting),
+        .target(name: "APIModel", dependencies: ["ClusterCore"], swiftSettings: strict),
 
         // What applications talk to.
         .target(name: "Statements", swiftSettings: strict),
@@ -136,7 +126,7 @@ let package = Package(
             dependencies: [
                 "APIModel", "CLinux", "CZstd", "ClusterCore", "MariaDBClient", "MariaDBWire", "NodeRuntime", "Probes",
                 "ReplicatedLog", "Tables", "WANLink",
-            ], swiftSettings: waiting),
+            ], swiftSettings: strict),
 
         // What else a node does with its database. They do not import each other.
         .target(
@@ -144,7 +134,7 @@ let package = Package(
             dependencies: [
                 "APIModel", "CCurl", "ClusterCore", "Cryptography", "Keeper", "MariaDBClient", "NodeRuntime", "Probes",
                 "ReplicatedLog", "Tables", "WANLink",
-            ], swiftSettings: waiting),
+            ], swiftSettings: strict),
         .target(
             name: "Importer",
             dependencies: [
@@ -156,7 +146,7 @@ let package = Package(
             dependencies: [
                 "APIModel", "ClusterCore", "Keeper", "MariaDBClient", "MariaDBWire", "NodeRuntime", "ReplicatedLog",
                 "Statements", "Tables",
-            ], swiftSettings: waiting),
+            ], swiftSettings: strict),
 
         // Connects the parts to a running node, or to a standalone proxy.
         .target(
@@ -176,21 +166,22 @@ let package = Package(
             dependencies: [
                 "API", "APIModel", "Agent", "Backups", "ClusterCore", "Cryptography", "Keeper", "MariaDBClient",
                 "MariaDBWire", "NodeRuntime", "Probes", "ReplicatedLog", "WANLink",
-                .product(name: "ArgumentParser", package: "swift-argument-parser"),
+                argumentParser,
             ],
-            swiftSettings: waiting),
+            swiftSettings: strict),
 
         // Tests: one folder a module; Lab runs real servers.
-        .testTarget(name: "ClusterCoreTests", dependencies: ["ClusterCore"], swiftSettings: strict),
+        .testTarget(name: "ClusterCoreTests", dependencies: ["ClusterCore", "LabSupport"], swiftSettings: strict),
         .target(
             name: "DiskSimulation", dependencies: ["ReplicatedLog", "ClusterCore", nioCore],
             path: "Tests/DiskSimulation", swiftSettings: strict),
-        .testTarget(
-            name: "SimulationTests",
+        .executableTarget(
+            name: "Simulator",
             dependencies: [
                 "ClusterCore", "DiskSimulation", "MariaDBWire", "Proxy", "ReplicatedLog", "Statements", nioCore,
-                nioEmbedded, logging,
-            ], swiftSettings: strict),
+                nioEmbedded, logging, argumentParser,
+            ], path: "Tests/Simulator", swiftSettings: strict),
+        .testTarget(name: "SimulationTests", dependencies: ["Simulator"], swiftSettings: strict),
         .testTarget(
             name: "ReplicatedLogTests",
             dependencies: ["CChecksum", "ClusterCore", "DiskSimulation", "LabSupport", "ReplicatedLog", nioCore],
@@ -203,14 +194,14 @@ let package = Package(
             name: "WANLinkTests",
             dependencies: [
                 "CZstd", "Channels", "ClusterCore", "Cryptography", "LabSupport", "WANLink", nioCore, nioPosix,
-                nioEmbedded, nioSSL,
+                nioEmbedded, "TLS",
             ],
             swiftSettings: strict),
         .testTarget(name: "CryptographyTests", dependencies: ["Cryptography"], swiftSettings: strict),
         .testTarget(
             name: "TLSTests",
             dependencies: ["ClusterCore", "Cryptography", "LabSupport", "TLS", nioCore, nioEmbedded],
-            swiftSettings: waiting),
+            swiftSettings: strict),
         .testTarget(name: "StatementsTests", dependencies: ["Statements", "ClusterCore"], swiftSettings: strict),
         .testTarget(
             name: "ProxyTests",
@@ -223,59 +214,57 @@ let package = Package(
             name: "APITests",
             dependencies: [
                 "API", "APIModel", "ClusterCore", "LabSupport", "MariaDBClient", "Probes", "Statements", nioCore,
-                nioSSL,
-                .product(name: "AsyncHTTPClient", package: "async-http-client"),
-                .product(name: "HummingbirdTesting", package: "hummingbird"),
+                nioPosix, .product(name: "NIOHTTP1", package: "swift-nio"),
             ],
-            swiftSettings: waiting),
+            swiftSettings: strict),
         .testTarget(name: "MariaDBClientTests", dependencies: ["MariaDBClient", "LabSupport"], swiftSettings: strict),
         .testTarget(
             name: "ProbesTests", dependencies: ["Probes", "ClusterCore", "MariaDBClient", "LabSupport"],
             swiftSettings: strict),
-        .testTarget(name: "TablesTests", dependencies: ["Tables"], swiftSettings: waiting),
+        .testTarget(name: "TablesTests", dependencies: ["Tables"], swiftSettings: strict),
         .testTarget(
             name: "NodeRuntimeTests",
             dependencies: ["APIModel", "ClusterCore", "MariaDBWire", "NodeRuntime", "ReplicatedLog", "WANLink"],
-            swiftSettings: waiting),
+            swiftSettings: strict),
         .testTarget(
             name: "KeeperTests",
             dependencies: [
                 "APIModel", "ClusterCore", "Keeper", "LabSupport", "MariaDBClient", "MariaDBWire", "NodeRuntime",
                 "Probes", "ReplicatedLog", "Tables",
-            ], swiftSettings: waiting),
+            ], swiftSettings: strict),
         .testTarget(
             name: "BackupsTests",
             dependencies: ["Backups", "ClusterCore", "Keeper", "LabSupport", "NodeRuntime", "ReplicatedLog"],
-            swiftSettings: waiting),
+            swiftSettings: strict),
         .testTarget(
-            name: "ImporterTests", dependencies: ["ClusterCore", "Importer", "Keeper", "Tables"], swiftSettings: waiting
+            name: "ImporterTests", dependencies: ["ClusterCore", "Importer", "Keeper", "Tables"], swiftSettings: strict
         ),
-        .testTarget(name: "VerificationTests", dependencies: ["Tables", "Verification"], swiftSettings: waiting),
+        .testTarget(name: "VerificationTests", dependencies: ["Tables", "Verification"], swiftSettings: strict),
         .testTarget(
             name: "AgentTests",
             dependencies: [
                 "API", "APIModel", "Agent", "Backups", "ClusterCore", "Importer", "Keeper", "LabSupport",
                 "MariaDBClient", "MariaDBWire", "NodeRuntime", "Probes", "Proxy", "ReplicatedLog", "Tables",
                 "Verification", "WANLink",
-            ], swiftSettings: waiting),
+            ], swiftSettings: strict),
         .testTarget(
             name: "CLITests",
             dependencies: [
                 "API", "APIModel", "Agent", "CLI", "ClusterCore", "NodeRuntime", "Probes", "Tables", "Verification",
                 "WANLink",
-            ], swiftSettings: waiting),
+            ], swiftSettings: strict),
         .testTarget(
             name: "LabTests", dependencies: ["LabSupport", "MariaDBClient", "ClusterCore"],
-            exclude: ["Clients", "Corpus/statements.sql"], swiftSettings: waiting),
+            exclude: ["Clients", "Corpus/statements.sql"], swiftSettings: strict),
         .target(
             name: "LabSupport", dependencies: ["MariaDBClient", "ClusterCore", "CLinux", nioCore, nioPosix],
-            path: "Tests/Support",
+            path: "Tests/Support", exclude: ["bin"],
             swiftSettings: strict),
         .executableTarget(
             name: "wolfscale-lab",
             dependencies: [
                 "LabSupport", "MariaDBClient", "ClusterCore", "CMariaDB",
-                .product(name: "ArgumentParser", package: "swift-argument-parser"),
+                argumentParser,
             ],
             path: "Tests/Lab", swiftSettings: strict),
     ]

@@ -10,16 +10,24 @@
 #   scripts/bench.sh site-copy [--json] [--gigabytes N] [--nodes N] [--megabits N] [--cuts N]
 #   scripts/bench.sh restore  [--json] [--gigabytes N] [--nodes N]
 #   scripts/bench.sh sites    [--moves N] [--disasters N] [--witness]
+#   scripts/bench.sh log | link   the log's and the links' code alone, without servers. WAL_BENCHMARK is the log's size in GB;
+#                             LINK_BENCHMARK_FILE names a binlog to send
 set -euo pipefail
 # shellcheck source=scripts/lib/setup.sh
 . "$(dirname "$0")/lib/setup.sh"
 
 case "${1:-}" in
 commit | copy | failover | proxy | wan | bridge | site-copy | restore | sites) bench=bench-$1 ;;
-*) die "which measurement: scripts/bench.sh commit | copy | failover | proxy | wan | bridge | site-copy | restore | sites" ;;
+log | link)
+    need_build_packages
+    # These need the modules' internals, so they are in the test bundle. Its release build must not replace the product's.
+    WAL_BENCHMARK=${WAL_BENCHMARK:-1} LINK_BENCHMARK=1 exec swift test --package-path "$root" -c release \
+        --scratch-path "$root/.build-benchmarks" --no-parallel --filter "${1^}(Bytes)?Benchmarks"
+    ;;
+*) die "which measurement: scripts/bench.sh commit | copy | failover | proxy | wan | bridge | site-copy | restore | sites | log | link" ;;
 esac
 [ "$1" != proxy ] || need_packages haproxy >&2
 shift
-{ need_build_packages; need_server_packages; need_packages sysbench iproute2 mariadb-backup galera-4 socat; build --product wolfscale; build --product wolfscale-lab; } >&2
+{ need_build_packages; need_server_packages; need_packages sysbench iproute2; build --product wolfscale; build --product wolfscale-lab; } >&2
 bin=$(bin_path)
 WOLFSCALE_BINARY=$bin/wolfscale exec "$bin/wolfscale-lab" "$bench" "$@"

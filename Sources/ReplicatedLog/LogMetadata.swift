@@ -49,8 +49,8 @@ public struct LogMetadata: Hashable, Sendable, Codable {
 /// The file that holds ``LogMetadata``, next to the segments. It is replaced as a whole, so a crash leaves the old or the new one.
 ///
 /// One line with the format and the CRC-32C of the rest, then JSON.
-struct MetadataFile: Sendable {
-    static let name = "metadata"
+package struct MetadataFile: Sendable {
+    package static let name = "metadata"
     private static let unfinished = ".new"
     private static let format = "wolfscale-log-1"
     private static let bytesMax = 16 << 20
@@ -58,10 +58,15 @@ struct MetadataFile: Sendable {
     let disk: any Disk
     let directory: String
 
+    package init(disk: any Disk, directory: String) {
+        self.disk = disk
+        self.directory = directory
+    }
+
     var path: String { directory + "/" + Self.name }
 
     /// Nil when there is none.
-    func load() throws(WALError) -> LogMetadata? {
+    package func load() throws(WALError) -> LogMetadata? {
         let bytes: ByteBuffer
         do throws(DiskError) {
             guard try disk.list(directory).contains(Self.name) else { return nil }
@@ -72,7 +77,7 @@ struct MetadataFile: Sendable {
     }
 
     /// Durable on return.
-    func save(_ metadata: LogMetadata) throws(WALError) {
+    package func save(_ metadata: LogMetadata) throws(WALError) {
         let bytes = try encode(metadata)
         do throws(DiskError) {
             let file = try disk.open(path + Self.unfinished, creating: true)

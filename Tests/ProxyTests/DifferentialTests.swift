@@ -18,7 +18,7 @@ import Testing
         // The last one leaves a READ ONLY transaction by SET autocommit = 1.
         let runs: [(seed: UInt64, count: Int)] = one.map { [($0, 600)] } ?? [(1, 600), (2, 600), (142, 2_000)]
         for (seed, usual) in runs {
-            let count = asked ?? usual
+            let count = asked ?? (one == nil ? Fuzz.rounds(usual) : usual)
             let pool = environment["WOLFSCALE_DIFFERENTIAL_POOL"].flatMap { Int($0) } ?? Int(seed % 2) * 4
             print("differential test: \(count) statements, seed \(seed), a pool of \(pool)")
             try await MariaDBServer.withServer(id: 7, options: SharedServer.options) { plain in

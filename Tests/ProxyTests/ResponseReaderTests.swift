@@ -1,4 +1,5 @@
 import ClusterCore
+import LabSupport
 import MariaDBWire
 import NIOCore
 import Testing
@@ -160,10 +161,11 @@ import Testing
     @Test("No bytes make it trap")
     func fuzz() {
         let seed = UInt64.random(in: 0 ... .max)
+        print("seed \(seed)")
         var generator = SplitMix64(seed: seed)
-        for _ in 0..<20_000 {
+        for _ in 0..<Fuzz.rounds(20_000) {
             let count = Int.random(in: 0...60, using: &generator)
-            let bytes = (0..<count).map { _ in UInt8.random(in: 0...255, using: &generator) & 0x8F }
+            let bytes = generator.bytes(count, mask: 0x8F)
             var reader = ResponseReader(
                 [.results, .prepared, .rows, .fields, .onePacket].randomElement(using: &generator) ?? .results,
                 capabilities: Bool.random(using: &generator) ? .deprecateEOF : [])

@@ -1,4 +1,5 @@
 import ClusterCore
+import LabSupport
 import NIOCore
 import Testing
 
@@ -100,7 +101,7 @@ import Testing
         #expect(throws: error) { try FrameDecoderTests.decode([bytes]) }
     }
 
-    @Test(arguments: 0..<200) func flippedBitsAndRandomBytesNeverTrap(seed: UInt64) {
+    @Test(arguments: Fuzz.seeds(200)) func flippedBitsAndRandomBytesNeverTrap(seed: UInt64) {
         var random = SplitMix64(seed: seed)
         var stream = FrameDecoderTests.stream
         for _ in 0..<Int.random(in: 1...4, using: &random) {

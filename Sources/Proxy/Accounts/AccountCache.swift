@@ -2,7 +2,7 @@ import NIOConcurrencyHelpers
 import NIOCore
 
 /// Accounts as last read, for a few seconds: a burst of logins asks the database once.
-final class AccountCache: Sendable {
+package final class AccountCache: Sendable {
     private struct Entry {
         var accounts: [ProxyAccount]
         var read: NIODeadline
@@ -17,7 +17,7 @@ final class AccountCache: Sendable {
     private static let refresh = TimeAmount.milliseconds(250)
     private static let entriesMax = 1_024
 
-    init(_ source: any ProxyAccountSource) { self.source = source }
+    package init(_ source: any ProxyAccountSource) { self.source = source }
 
     /// What was read lately, without asking a database.
     func recent(named user: String, fresh: Bool, at now: NIODeadline) -> [ProxyAccount]? {
@@ -26,7 +26,8 @@ final class AccountCache: Sendable {
     }
 
     /// - Parameter fresh: after a refusal: the database catches up first, as the account may be new.
-    func accounts(named user: String, fresh: Bool, at now: NIODeadline = .now()) async throws -> [ProxyAccount] {
+    package func accounts(named user: String, fresh: Bool, at now: NIODeadline = .now()) async throws -> [ProxyAccount]
+    {
         if let accounts = recent(named: user, fresh: fresh, at: now) { return accounts }
         if fresh { await source.catchUp() }
         let accounts: [ProxyAccount]

@@ -114,12 +114,12 @@ public final class MySQLProxy: Service {
             .childChannelOption(.writeBufferWaterMark, value: ProxyBuffers.waterMark)
             .childChannelOption(.recvAllocator, value: ProxyBuffers.reads)
             .childChannelOption(.maxMessagesPerRead, value: ProxyBuffers.messagesPerRead)
-            .childChannelInitializer { [shared, logger] channel in
+            .childChannelInitializer { [logger] channel in
                 guard let worker = workers[ObjectIdentifier(channel.eventLoop)] else {
                     preconditionFailure("a connection on a loop without a worker")
                 }
                 return channel.eventLoop.makeCompletedFuture {
-                    if let session = shared.admit({ ProxySession(worker: worker, connectionID: $0) }) {
+                    if let session = worker.admit() {
                         try channel.pipeline.syncOperations.addHandlers(
                             DirectSocket(), ReadsBetweenFlushes(), session)
                     } else {

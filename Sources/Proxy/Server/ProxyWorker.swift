@@ -6,7 +6,7 @@ import NIOCore
 import Synchronization
 
 /// What the sessions of one event loop share. Confined to its loop, but for what is in ``ProxyShared``.
-final class ProxyWorker: @unchecked Sendable {  // all state is confined to the loop
+package final class ProxyWorker: @unchecked Sendable {  // all state is confined to the loop
     let eventLoop: any EventLoop
     let configuration: ProxyConfiguration
     let accounts: AccountCache
@@ -22,7 +22,7 @@ final class ProxyWorker: @unchecked Sendable {  // all state is confined to the 
     private var positions: [BackendAddress: GTIDPosition] = [:]
     private var rotation = ReplicaRotation()
 
-    init(
+    package init(
         eventLoop: any EventLoop, configuration: ProxyConfiguration, accounts: AccountCache,
         dialler: any BackendDialler, shared: ProxyShared, logger: Logger
     ) {
@@ -36,7 +36,7 @@ final class ProxyWorker: @unchecked Sendable {  // all state is confined to the 
         pool = BackendPool(connectionsMax: configuration.poolMax, on: eventLoop)
     }
 
-    func update(_ view: ProxyView) {
+    package func update(_ view: ProxyView) {
         eventLoop.assertInEventLoop()
         if view.replicas != self.view.replicas {
             positions = positions.filter { view.isReplica($0.key) }
@@ -64,11 +64,16 @@ final class ProxyWorker: @unchecked Sendable {  // all state is confined to the 
         sessions[session.connectionID] = session
     }
 
-    var snapshot: ProxyCounters {
+    package var snapshot: ProxyCounters {
         eventLoop.assertInEventLoop()
         var snapshot = counters
         snapshot.backendsPooled = pool.count
         return snapshot
+    }
+
+    /// A handler for a new client connection, or nil at the connection limit.
+    package func admit() -> (any ChannelHandler & Sendable)? {
+        shared.admit { ProxySession(worker: self, connectionID: $0) }
     }
 
     func closed(_ session: ProxySession) {
@@ -76,7 +81,7 @@ final class ProxyWorker: @unchecked Sendable {  // all state is confined to the 
         shared.remove(session.connectionID)
     }
 
-    func closeAll() {
+    package func closeAll() {
         pool.close()
         for session in inOrder { session.close() }
     }
@@ -100,7 +105,7 @@ final class ProxyWorker: @unchecked Sendable {  // all state is confined to the 
 }
 
 /// What the sessions of all loops share.
-final class ProxyShared: Sendable {
+package final class ProxyShared: Sendable {
     private struct State {
         var sessions: [UInt32: ProxySession] = [:]
         var lastID: UInt32 = 0
@@ -116,7 +121,7 @@ final class ProxyShared: Sendable {
     let finder: (any SessionFinder)?
 
     /// - Parameter number: the member's.
-    init(
+    package init(
         number: UInt16, connectionsMax: Int, journal: @escaping @Sendable (String) -> Void = { _ in },
         finder: (any SessionFinder)? = nil
     ) {

@@ -10,6 +10,11 @@ public struct DurableNotice: Sendable {
     /// ``Log/generation`` when the entries were appended: a notice of another generation speaks of entries that
     /// were cut since.
     public let generation: UInt64
+
+    package init(result: Result<LSN, WALError>, generation: UInt64) {
+        self.result = result
+        self.generation = generation
+    }
 }
 
 /// The replicated log of one node, on disk.

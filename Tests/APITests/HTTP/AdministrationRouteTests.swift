@@ -1,7 +1,6 @@
 import APIModel
 import ClusterCore
 import HTTPTypes
-import HummingbirdTesting
 import Synchronization
 import Testing
 

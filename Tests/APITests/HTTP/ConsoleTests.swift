@@ -1,9 +1,7 @@
 import APIModel
-import AsyncHTTPClient
 import ClusterCore
 import Foundation
 import HTTPTypes
-import HummingbirdTesting
 import NIOCore
 import NIOHTTP1
 import Testing
@@ -57,10 +55,10 @@ import Testing
             group.addTask {
                 defer { received.finish() }
                 for await port in ports {
-                    let request = HTTPClientRequest(url: "http://127.0.0.1:\(port)/console/events")
-                    let answer = try await HTTPClient.shared.execute(request, timeout: .seconds(180))
-                    #expect(answer.headers.first(name: "Content-Type") == "text/event-stream")
-                    for try await part in answer.body { received.yield(String(buffer: part)) }
+                    try await APIClient.stream(port: port, uri: "/console/events", method: .get) { answer, body in
+                        #expect(answer.headers[.contentType] == "text/event-stream")
+                        while let part = try await body.next() { received.yield(String(buffer: part)) }
+                    }
                 }
             }
             group.addTask {

@@ -1,10 +1,8 @@
 import APIModel
-import AsyncHTTPClient
 import ClusterCore
 import Foundation
 import HTTPTypes
 import Hummingbird
-import HummingbirdTesting
 import Logging
 import MariaDBClient
 import NIOCore
@@ -152,10 +150,11 @@ func withAPI(
     administration: FakeAdministration = FakeAdministration(),
     _ test: @escaping @Sendable (APIClient) async throws -> Void
 ) async throws {
-    let api = HTTPAPI(
-        configuration.patient, cluster: cluster, administration: administration,
-        group: MultiThreadedEventLoopGroup.singleton, logger: quiet)
-    try await api.application().test(.live) { try await APIClient.with(port: $0.port, test) }
+    var configuration = configuration
+    (configuration.host, configuration.port) = ("127.0.0.1", 0)
+    try await withService(configuration, cluster, administration: administration) { port in
+        try await APIClient.with(port: port, test)
+    }
 }
 
 let quiet: Logger = {

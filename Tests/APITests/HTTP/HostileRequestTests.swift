@@ -1,7 +1,6 @@
 import ClusterCore
 import Foundation
 import HTTPTypes
-import HummingbirdTesting
 import LabSupport
 import MariaDBClient
 import Synchronization

@@ -1,4 +1,3 @@
-import HummingbirdTesting
 import LabSupport
 import MariaDBClient
 import Synchronization

@@ -1,9 +1,7 @@
 import APIModel
-import AsyncHTTPClient
 import ClusterCore
 import Foundation
 import HTTPTypes
-import HummingbirdTesting
 import LabSupport
 import MariaDBClient
 import NIOCore
@@ -17,17 +15,14 @@ import Testing
 @Suite("Large answers and clients that go", .serialized) struct QueryStreamTests {
     private static let large = "SELECT seq, REPEAT('x', 100) AS x FROM seq_1_to_300000"
 
-    private func request(_ port: Int, _ sql: String, _ more: String = "", accept: String = "application/json")
-        -> HTTPClientRequest
-    {
-        var request = HTTPClientRequest(url: "http://127.0.0.1:\(port)/query")
-        request.method = .POST
-        request.headers.add(name: "Content-Type", value: "application/json")
-        request.headers.add(name: "Accept", value: accept)
-        request.headers.add(name: "Connection", value: "close")
-        request.body = .bytes(
-            ByteBuffer(string: "{\"sql\": \(JSONValue.string(sql).text)\(more.isEmpty ? "" : ", " + more)}"))
-        return request
+    private func stream(
+        _ sql: String, at client: APIClient, accept: String = "application/json",
+        _ read: (APIAnswer, inout StreamedBody) async throws -> Void
+    ) async throws {
+        try await APIClient.stream(
+            port: client.port, uri: "/query", method: .post,
+            headers: [.contentType: "application/json", .accept: accept],
+            body: ByteBuffer(string: "{\"sql\": \(JSONValue.string(sql).text)}"), read)
     }
 
     private func running(_ text: String) async throws -> Int {
@@ -40,18 +35,17 @@ import Testing
     @Test("Forty megabytes come whole, as JSON and as lines")
     func large() async throws {
         try await withLeader("s_large", tables: []) { client, _, _ in
-            let port = try #require(client.port)
             for accept in ["application/json", "application/x-ndjson"] {
-                let answer = try await HTTPClient.shared.execute(
-                    request(port, Self.large, accept: accept), timeout: .seconds(180))
-                #expect(answer.headers.first(name: "transfer-encoding") == "chunked")
                 var bytes = 0
                 var rows = 0
                 var tail = ""
-                for try await part in answer.body {
-                    bytes += part.readableBytes
-                    rows += part.readableBytesView.count { $0 == UInt8(ascii: "[") }
-                    tail = String((tail + String(buffer: part)).suffix(80))
+                try await stream(Self.large, at: client, accept: accept) { answer, body in
+                    #expect(answer.headers[.transferEncoding] == "chunked")
+                    while let part = try await body.next() {
+                        bytes += part.readableBytes
+                        rows += part.occurrences(of: UInt8(ascii: "["))
+                        tail = String((tail + part.suffix(80)).suffix(80))
+                    }
                 }
                 #expect(bytes > 32_000_000)
                 #expect(
@@ -67,14 +61,11 @@ import Testing
     @Test("A client that reads slowly holds the server back; one that goes ends its query")
     func slowReader() async throws {
         try await withLeader("s_slow", tables: []) { client, _, _ in
-            let port = try #require(client.port)
-            let answer = try await HTTPClient.shared.execute(
-                request(port, "SELECT /* slow reader */ seq, REPEAT('x', 1000) FROM seq_1_to_10000000"),
-                timeout: .seconds(180))
-            var iterator: HTTPClientResponse.Body.AsyncIterator? = answer.body.makeAsyncIterator()
-            _ = try await iterator?.next()
-            #expect(try await running("SELECT /* slow reader */") == 1)
-            iterator = nil
+            let sql = "SELECT /* slow reader */ seq, REPEAT('x', 1000) FROM seq_1_to_10000000"
+            try await stream(sql, at: client) { _, body in
+                _ = try await body.next()
+                #expect(try await running("SELECT /* slow reader */") == 1)
+            }
             try await MariaDBServer.eventually("the query has ended") {
                 try await running("SELECT /* slow reader */") == 0
             }
@@ -84,9 +75,8 @@ import Testing
     @Test("A client that goes before the first row ends its query too")
     func impatient() async throws {
         try await withLeader("s_gone", tables: []) { client, _, _ in
-            let port = try #require(client.port)
             let sql = "SELECT /* impatient */ SUM(a.seq * b.seq) FROM seq_1_to_1000000 a, seq_1_to_1000000 b"
-            let asking = Task { try await HTTPClient.shared.execute(request(port, sql), timeout: .seconds(180)) }
+            let asking = Task { try await stream(sql, at: client) { _, _ in } }
             try await MariaDBServer.eventually("the query runs") { try await running("SELECT /* impatient */") == 1 }
             asking.cancel()
             _ = await asking.result
@@ -99,17 +89,17 @@ import Testing
     @Test("An error in the midst of the rows breaks a JSON answer off, and is the last line of the other")
     func midway() async throws {
         try await withLeader("s_midway", tables: []) { client, _, _ in
-            let port = try #require(client.port)
             // Fails at row 200,000.
             let sql =
                 "SELECT seq, REPEAT('x', 100), IF(seq = 200000, (SELECT 1 UNION SELECT s.seq), 1) FROM seq_1_to_300000 s"
-            let broken = try await HTTPClient.shared.execute(request(port, sql), timeout: .seconds(180))
-            #expect(broken.status == .ok)
-            await #expect(throws: (any Error).self) { for try await _ in broken.body {} }
-            let lines = try await HTTPClient.shared.execute(
-                request(port, sql, accept: "application/x-ndjson"), timeout: .seconds(180))
+            try await stream(sql, at: client) { answer, body in
+                #expect(answer.status == .ok)
+                await #expect(throws: (any Error).self) { while try await body.next() != nil {} }
+            }
             var tail = ""
-            for try await part in lines.body { tail = String((tail + String(buffer: part)).suffix(400)) }
+            try await stream(sql, at: client, accept: "application/x-ndjson") { _, body in
+                while let part = try await body.next() { tail = String((tail + part.suffix(400)).suffix(400)) }
+            }
             let last = try #require(tail.split(separator: "\n").last)
             #expect(last.hasPrefix("{\"error\":{") && last.contains("\"errno\":1242"), "\(last)")
         }
@@ -155,6 +145,22 @@ import Testing
                 #expect(answer.text.contains("\"rows\":[[0]]"), "\(answer.text)")
             }
             try await server.sql("SET GLOBAL rpl_semi_sync_master_enabled = OFF")
+        }
+    }
+}
+
+extension ByteBuffer {
+    fileprivate func suffix(_ count: Int) -> String { String(decoding: readableBytesView.suffix(count), as: UTF8.self) }
+
+    /// Uses `memchr`, since a loop over every byte takes many seconds in a debug build.
+    fileprivate func occurrences(of byte: UInt8) -> Int {
+        withUnsafeReadableBytes { bytes in
+            guard let base = bytes.baseAddress else { return 0 }
+            var (count, offset) = (0, 0)
+            while let found = memchr(base + offset, Int32(byte), bytes.count - offset) {
+                (count, offset) = (count + 1, UnsafeRawPointer(found) - base + 1)
+            }
+            return count
         }
     }
 }
@@ -212,7 +218,7 @@ import Testing
             var configuration = HTTPAPIConfiguration()
             configuration.data.causalTimeout = .milliseconds(50)
             let replica = FakeCluster()
-            let port = try #require(client.port)
+            let port = client.port
             let here = cluster.state.withLock { $0.places.here }
             let target = ForwardTarget(baseURL: "http://127.0.0.1:\(port)", secret: "unused")
             replica.state.withLock { $0.places = ReadPlaces(here: here, leader: target) }

@@ -1,10 +1,8 @@
 import APIModel
-import AsyncHTTPClient
 import ClusterCore
 import Foundation
 import HTTPTypes
 import Hummingbird
-import HummingbirdTesting
 import LabSupport
 import Logging
 import MariaDBClient
@@ -47,16 +45,11 @@ func withService(
     }
 }
 
-private func post(_ url: String, _ body: String) async throws -> (status: Int, text: String, retryAfter: String?) {
-    var request = HTTPClientRequest(url: url)
-    request.method = .POST
-    request.headers.add(name: "Content-Type", value: "application/json")
-    // The next test's port may be this one: nothing may be kept for it.
-    request.headers.add(name: "Connection", value: "close")
-    request.body = .bytes(ByteBuffer(string: body))
-    let answer = try await HTTPClient.shared.execute(request, timeout: .seconds(180))
-    let text = String(buffer: try await answer.body.collect(upTo: 1 << 20))
-    return (Int(answer.status.code), text, answer.headers.first(name: "Retry-After"))
+private func post(_ port: Int, _ path: String, _ body: String) async throws -> (
+    status: Int, text: String, retryAfter: String?
+) {
+    let answer = try await APIClient.with(port: port) { try await $0.post(path, body) }
+    return (answer.status.code, answer.text, answer.headers[.retryAfter])
 }
 
 private func kind(_ text: String) throws -> Problem.Kind {
@@ -93,16 +86,15 @@ private func kind(_ text: String) throws -> Problem.Kind {
         try await withService(leading, FakeCluster(route: .local(pool))) { leader in
             let follower = FakeCluster(route: target(leader))
             try await withService(HTTPAPIConfiguration(port: 0, nodeID: "follower"), follower) { port in
-                let url = "http://127.0.0.1:\(port)/write/insert"
-                let first = try await post(url, Self.insert)
+                let first = try await post(port, "/write/insert", Self.insert)
                 #expect(first.status == 200)
                 #expect(first.text.contains(#""lsn":42"#))
-                let second = try await post(url, Self.insert)
+                let second = try await post(port, "/write/insert", Self.insert)
                 #expect(second.status == 409)
                 #expect(try kind(second.text) == .conflict)
-                #expect(try await post("http://127.0.0.1:\(leader)/write/insert", Self.insert).status == 401)
+                #expect(try await post(leader, "/write/insert", Self.insert).status == 401)
                 follower.state.withLock { $0.route = target(leader, secret: "another cluster's") }
-                #expect(try await post(url, Self.insert).status == 401)
+                #expect(try await post(port, "/write/insert", Self.insert).status == 401)
             }
         }
     }
@@ -115,7 +107,7 @@ private func kind(_ text: String) throws -> Problem.Kind {
             let elsewhere = ForwardTarget(baseURL: "http://127.0.0.1:\(leader)", secret: Self.secret)
             let refusing = FakeAdministration(failure: .notLeader(elsewhere))
             try await withService(HTTPAPIConfiguration(port: 0), FakeCluster(), administration: refusing) { port in
-                let answer = try await post("http://127.0.0.1:\(port)/cluster/switchover", #"{"to": "node-9"}"#)
+                let answer = try await post(port, "/cluster/switchover", #"{"to": "node-9"}"#)
                 #expect(answer.status == 200 && answer.text.contains("node-9"))
             }
         }
@@ -156,7 +148,7 @@ private func kind(_ text: String) throws -> Problem.Kind {
             try await withService(configuration, second) { secondPort in
                 first.state.withLock { $0.route = target(secondPort) }
                 second.state.withLock { $0.route = target(firstPort) }
-                let answer = try await post("http://127.0.0.1:\(firstPort)/write/insert", Self.insert)
+                let answer = try await post(firstPort, "/write/insert", Self.insert)
                 #expect(answer.status == 503 && answer.retryAfter == "1")
                 #expect(answer.text.contains("Nothing was executed"))
             }
@@ -248,7 +240,7 @@ private func kind(_ text: String) throws -> Problem.Kind {
             let (ports, started) = AsyncStream.makeStream(of: Int.self)
             group.addTask {
                 for await port in ports {
-                    let answer = try await post("http://127.0.0.1:\(port)\(path)", body)
+                    let answer = try await post(port, path, body)
                     progress.isAnswered.store(true, ordering: .relaxed)
                     return (answer.status, answer.text)
                 }
@@ -271,19 +263,22 @@ private func kind(_ text: String) throws -> Problem.Kind {
         }
     }
 
-    @Test("From another machine's address, status needs the token and health does not")
+    @Test(
+        "From another machine's address, status needs the token and health does not",
+        .enabled(if: try otherAddress() != nil, "needs a network interface besides loopback"))
     func elsewhere() async throws {
-        guard let address = try otherAddress() else { return }
+        let address = try #require(try Self.otherAddress())
         let configuration = HTTPAPIConfiguration(host: "0.0.0.0", port: 0, token: APIToken(AccessTests.secret))
         let cluster = FakeCluster()
         cluster.state.withLock { $0.health = .failing(reason: "secret reason") }
         try await withService(configuration, cluster) { port in
             func get(_ path: String, token: String? = nil) async throws -> (Int, String) {
-                var request = HTTPClientRequest(url: "http://\(address):\(port)\(path)")
-                if let token { request.headers.add(name: "Authorization", value: "Bearer \(token)") }
-                request.headers.add(name: "X-Forwarded-For", value: "127.0.0.1")
-                let answer = try await HTTPClient.shared.execute(request, timeout: .seconds(180))
-                return (Int(answer.status.code), String(buffer: try await answer.body.collect(upTo: 1 << 20)))
+                var headers: HTTPFields = [try #require(.init("X-Forwarded-For")): "127.0.0.1"]
+                headers[.authorization] = token.map { "Bearer \($0)" }
+                let answer = try await APIClient.with(host: address, port: port) {
+                    try await $0.execute(uri: path, method: .get, headers: headers)
+                }
+                return (answer.status.code, answer.text)
             }
             let stranger = try await get("/status")
             #expect(stranger.0 == 401)
@@ -297,7 +292,7 @@ private func kind(_ text: String) throws -> Problem.Kind {
     }
 
     /// An IPv4 address of this machine beside loopback.
-    private func otherAddress() throws -> String? {
+    private static func otherAddress() throws -> String? {
         try System.enumerateDevices().compactMap(\.address).first { address in
             if case .v4 = address { PeerAddress(address) == .elsewhere } else { false }
         }?.ipAddress

@@ -1,12 +1,10 @@
 import APIModel
-import AsyncHTTPClient
 import Foundation
 import HTTPTypes
 import LabSupport
 import NIOCore
 import NIOHTTP1
 import NIOPosix
-import NIOSSL
 import Testing
 
 @testable import API
@@ -52,13 +50,17 @@ import Testing
         configuration.security = try APISecurity(certificate: files.certificate, privateKey: files.key)
         let ca = files.ca
         try await withService(configuration, FakeCluster()) { port in
-            var old = TLSConfiguration.makeClientConfiguration()
-            old.trustRoots = .file(ca)
-            (old.minimumTLSVersion, old.maximumTLSVersion) = (.tlsv1, .tlsv11)
-            await #expect(throws: (any Error).self) { try await get("https://localhost:\(port)/health", old) }
-            old.maximumTLSVersion = .tlsv12
-            let status = try await get("https://localhost:\(port)/health", old)
-            #expect(status == 200)
+            func get(upTo version: String) async throws -> String {
+                // Debian's default security level would keep the client from offering the old versions.
+                try await MariaDBServer.run([
+                    "curl", "-sS", "-o", "/dev/null", "-w", "%{http_code}", "--cacert", ca, "--tlsv1.0", "--tls-max",
+                    version, "--ciphers", "DEFAULT@SECLEVEL=0", "https://localhost:\(port)/health",
+                ])
+            }
+            let refusal = await #expect(throws: MariaDBServerError.self) { try await get(upTo: "1.1") }
+            #expect(refusal?.description.contains("alert protocol version") == true)
+            let status = try await get(upTo: "1.2")
+            #expect(status == "200")
         }
     }
 
@@ -99,20 +101,5 @@ import Testing
         let request = APICaller.Request("GET", "/health", headers: [:])
         return Int(
             try await caller.call(request, at: .url(url), timeout: .seconds(60), bytesMax: 1 << 20).head.status.code)
-    }
-
-    /// By another implementation of TLS.
-    private func get(_ url: String, _ tls: TLSConfiguration) async throws -> Int {
-        var request = HTTPClientRequest(url: url)
-        request.tlsConfiguration = tls
-        var configuration = HTTPClient.Configuration()
-        // A handshake that failed is not tried again until the time is over.
-        configuration.connectionPool.retryConnectionEstablishment = false
-        configuration.timeout.connect = .seconds(60)
-        return try await HTTPClient.withHTTPClient(configuration: configuration) { [request] client in
-            let answer = try await client.execute(request, timeout: .seconds(60))
-            _ = try await answer.body.collect(upTo: 1 << 20)
-            return Int(answer.status.code)
-        }
     }
 }

@@ -1,7 +1,6 @@
 import ClusterCore
 import Foundation
 import HTTPTypes
-import HummingbirdTesting
 import LabSupport
 import MariaDBClient
 import Synchronization
@@ -149,7 +148,9 @@ import Testing
             let operations = Array(repeating: #"{"sql": "DELETE FROM t"}"#, count: count).joined(separator: ",")
             return Array("{\"operations\": [\(operations)]}".utf8)
         }
-        guard case .transaction(let operations) = try WriteRequest(.transaction, body: body(1_000)) else { return }
+        guard case .transaction(let operations) = try WriteRequest(.transaction, body: body(1_000)) else {
+            throw LabError("parsed as another kind of write")
+        }
         #expect(operations.count == 1_000)
         #expect(throws: Problem.self) { try WriteRequest(.transaction, body: body(1_001)) }
     }

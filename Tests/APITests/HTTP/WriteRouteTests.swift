@@ -2,7 +2,6 @@ import ClusterCore
 import Foundation
 import HTTPTypes
 import Hummingbird
-import HummingbirdTesting
 import LabSupport
 import MariaDBClient
 import NIOCore

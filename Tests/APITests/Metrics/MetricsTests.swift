@@ -1,6 +1,5 @@
 import ClusterCore
 import HTTPTypes
-import HummingbirdTesting
 import LabSupport
 import Probes
 import Testing

@@ -1,3 +1,4 @@
+import LabSupport
 import MariaDBClient
 import Testing
 
@@ -13,7 +14,7 @@ import Testing
         guard
             case .insert(let insert) = try request(
                 .insert, #"{"table": "users", "values": {"id": 1, "name": "Alice"}}"#)
-        else { return }
+        else { throw LabError("parsed as another kind of write") }
         let statement = WriteStatement(insert)
         #expect(statement.sql == "INSERT INTO `users` (`id`, `name`) VALUES (?, ?)")
         #expect(statement.parameters == [1, "Alice"])
@@ -22,7 +23,9 @@ import Testing
     @Test("An update; a null in where_key is IS NULL")
     func update() throws {
         let body = #"{"table": "a.b c", "set": {"x": null, "y": true}, "where_key": {"k": null, "l": 2, "m": "x"}}"#
-        guard case .update(let update) = try request(.update, body) else { return }
+        guard case .update(let update) = try request(.update, body) else {
+            throw LabError("parsed as another kind of write")
+        }
         let statement = WriteStatement(update)
         #expect(statement.sql == "UPDATE `a`.`b c` SET `x` = ?, `y` = ? WHERE `k` IS NULL AND `l` = ? AND `m` = ?")
         #expect(statement.parameters == [.null, 1, 2, "x"])
@@ -32,7 +35,7 @@ import Testing
     func others() throws {
         guard case .delete(let delete) = try request(.delete, #"{"table": "t", "where_key": {"id": 1}}"#),
             case .insert(let insert) = try request(.insert, #"{"table": "t", "values": {}}"#)
-        else { return }
+        else { throw LabError("parsed as another kind of write") }
         #expect(WriteStatement(delete).sql == "DELETE FROM `t` WHERE `id` = ?")
         #expect(WriteStatement(insert).sql == "INSERT INTO `t` () VALUES ()")
     }

@@ -26,7 +26,8 @@ import Testing
     @Test func messagesNamePagesThatThePackageHas() throws {
         var count = 0
         for file in ManualPages.files(in: "Sources", ending: ".swift") {
-            for line in try ManualPages.read(file).split(separator: "\n") where !line.contains("//") {
+            for line in try ManualPages.read(file).split(separator: "\n")
+            where line.contains("docs/") && !line.contains("//") {
                 for match in line.matches(of: /([\w\/.-]*)(docs\/[\w-]+\.md)/) {
                     #expect(match.1 == ManualPages.installed && ManualPages.exists(String(match.2)), "\(file): \(line)")
                     count += 1

@@ -1,4 +1,5 @@
 import ClusterCore
+import LabSupport
 import Testing
 
 /// 1 to 3 vote at east, 4 to 6 stand by at west, 7 is a witness, and 8 and 9 stand by at north.
@@ -128,7 +129,8 @@ import Testing
     /// Lines between sites and hosts break in one direction or both, messages are late, agents restart, and votes move.
     @Test func twoErasNeverConfirmAtOnce() {
         var takeovers: UInt64 = 0
-        for seed: UInt64 in 1...100 {
+        let rounds = UInt64(Fuzz.rounds(100))
+        for seed in 1...rounds {
             var chance = SplitMix64(seed: seed)
             let size: UInt16 = seed % 2 == 0 ? 7 : 9
             var cluster = sites(size: size)
@@ -157,7 +159,7 @@ import Testing
             }
             if newest > 0 { takeovers += 1 }
         }
-        #expect(takeovers > 30)
+        #expect(takeovers > rounds * 3 / 10)
     }
 
     /// What a leader's agent does. Raft refuses what comes too early.

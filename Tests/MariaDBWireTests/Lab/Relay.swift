@@ -17,9 +17,6 @@ final class Relay: BinlogSourceDelegate, BinlogServerDelegate, @unchecked Sendab
     private(set) var opened = 0
     private(set) var closed = 0
     private(set) var sourceError: BinlogSourceError?
-    private(set) var capturedBytes = 0
-    /// Keep no more than the running transaction, for loads that do not fit into memory.
-    var forgets = false
     var acknowledges = true
     /// Breaks the connection to the replica, once, when it has sent this much.
     var breaksAfterBytes: UInt64?
@@ -84,14 +81,8 @@ final class Relay: BinlogSourceDelegate, BinlogServerDelegate, @unchecked Sendab
     // MARK: Capturing
 
     func binlogSource(_ source: BinlogSource, captured transactions: [CapturedTransaction]) {
-        if forgets, let sent = cursors.values.map(\.next).min() {
-            log.removeFirst(sent)
-            for key in cursors.keys { cursors[key]?.next -= sent }
-        }
         log += transactions
-        capturedBytes += transactions.reduce(0) { $0 + $1.events.readableBytes }
         for key in cursors.keys { pump(key) }
-        if forgets, cursors.values.contains(where: { log.count - $0.next > 8 }) { source.setReading(false) }
         guard acknowledges, let last = transactions.last(where: \.ackWanted) else { return }
         source.acknowledge(file: last.file, offset: last.endOffset)
     }
@@ -112,7 +103,6 @@ final class Relay: BinlogSourceDelegate, BinlogServerDelegate, @unchecked Sendab
     }
     func binlogServer(_ server: BinlogServer, writable session: BinlogReplicaSession) {
         pump(ObjectIdentifier(session))
-        if forgets { source?.setReading(true) }
     }
     func binlogServer(_ server: BinlogServer, closed session: BinlogReplicaSession) {
         closed += 1

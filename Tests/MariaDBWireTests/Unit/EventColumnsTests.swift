@@ -1,4 +1,5 @@
 import ClusterCore
+import LabSupport
 import NIOCore
 import Testing
 
@@ -40,14 +41,14 @@ import Testing
         #expect(streamBytes > 100, "rows and texts were taken out")
     }
 
-    @Test(arguments: 0..<200) func randomTablesComeBackByteForByte(seed: UInt64) {
+    @Test(arguments: Fuzz.seeds(200)) func randomTablesComeBackByteForByte(seed: UInt64) {
         var random = SplitMix64(seed: seed)
         let runs = RandomRows.runs(&random)
         #expect(roundTrip(runs).restored == runs, "seed \(seed)")
     }
 
     /// Whatever the events hold: with right checksums they come back, or are left alone.
-    @Test(arguments: 0..<1_000) func mutatedEventsComeBackByteForByte(seed: UInt64) {
+    @Test(arguments: Fuzz.seeds(1_000)) func mutatedEventsComeBackByteForByte(seed: UInt64) {
         var random = SplitMix64(seed: seed)
         var runs = RandomRows.runs(&random)
         for index in runs.indices { runs[index] = RandomRows.mutated(runs[index], &random) }
@@ -55,7 +56,7 @@ import Testing
     }
 
     /// What comes from a wire may be anything: nothing traps, and no more comes out than was promised.
-    @Test(arguments: 0..<2_000) func damagedStreamsNeverTrap(seed: UInt64) {
+    @Test(arguments: Fuzz.seeds(2_000)) func damagedStreamsNeverTrap(seed: UInt64) {
         var random = SplitMix64(seed: seed)
         let runs = RandomRows.runs(&random)
         let (restored, _) = roundTrip(runs) { skeleton, streams in

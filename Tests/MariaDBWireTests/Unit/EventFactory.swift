@@ -39,9 +39,10 @@ enum EventFactory {
     }
 
     static func rows(_ bytes: Int, server: UInt32 = 1, end: UInt32 = 0, seed: UInt8 = 7) -> ByteBuffer {
-        event(
-            .writeRowsV1, server: server, end: end,
-            body: ByteBuffer(bytes: (0..<bytes).map { UInt8(truncatingIfNeeded: $0 &* 31) &+ seed }))
+        // The pattern repeats after 256 bytes.
+        var body = (0..<min(bytes, 256)).map { UInt8(truncatingIfNeeded: $0 &* 31) &+ seed }
+        while body.count < bytes { body += body }
+        return event(.writeRowsV1, server: server, end: end, body: ByteBuffer(bytes: body.prefix(bytes)))
     }
 
     static func query(_ text: String, end: UInt32 = 0) -> ByteBuffer {

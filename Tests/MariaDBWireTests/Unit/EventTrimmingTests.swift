@@ -1,4 +1,5 @@
 import ClusterCore
+import LabSupport
 import NIOCore
 import Testing
 
@@ -20,7 +21,7 @@ import Testing
         return EventFactory.concatenated(all)
     }
 
-    @Test(arguments: 0..<50) func runsComeBackByteForByte(seed: UInt64) throws {
+    @Test(arguments: Fuzz.seeds(50)) func runsComeBackByteForByte(seed: UInt64) throws {
         var random = SplitMix64(seed: seed)
         var end = UInt32.random(in: 0 ... .max, using: &random)
         let runs = (0..<8).map { _ in run(Int.random(in: 0...12, using: &random), from: &end, &random) }
@@ -52,7 +53,7 @@ import Testing
     }
 
     /// Whatever comes from a wire, nothing traps and no more comes out than was promised.
-    @Test(arguments: 0..<200) func garbageIsRefused(seed: UInt64) {
+    @Test(arguments: Fuzz.seeds(200)) func garbageIsRefused(seed: UInt64) {
         var random = SplitMix64(seed: seed)
         var (trimming, wire) = (EventTrimming(), ByteBuffer())
         _ = trimming.trim(RealEvents.bytes, to: &wire)

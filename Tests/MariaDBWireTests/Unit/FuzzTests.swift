@@ -1,4 +1,5 @@
 import ClusterCore
+import LabSupport
 import NIOCore
 import Testing
 
@@ -7,11 +8,7 @@ import Testing
 /// Random bytes and mutated streams: whatever comes, nothing traps, and what is held stays small. A failure names its
 /// seed.
 @Suite struct FuzzTests {
-    private static let seeds = Array(UInt64(1)...60)
-
-    private func randomBytes(_ count: Int, _ random: inout SplitMix64) -> [UInt8] {
-        (0..<count).map { _ in UInt8.random(in: 0...255, using: &random) }
-    }
+    private static let seeds = Fuzz.seeds(60)
 
     /// Flips, cuts, repeats and inserts; small numbers and 0xFF more often than chance would have it.
     private func mutate(_ bytes: inout [UInt8], _ random: inout SplitMix64) {
@@ -21,7 +18,7 @@ import Testing
             case 0: bytes[index] ^= 1 << UInt8.random(in: 0...7, using: &random)
             case 1: bytes[index] = [0, 1, 0x7F, 0x80, 0xFB, 0xFC, 0xFE, 0xFF].randomElement(using: &random) ?? 0
             case 2: bytes.removeSubrange(index..<min(bytes.count, index + Int.random(in: 1...9, using: &random)))
-            case 3: bytes.insert(contentsOf: randomBytes(Int.random(in: 1...9, using: &random), &random), at: index)
+            case 3: bytes.insert(contentsOf: random.bytes(Int.random(in: 1...9, using: &random)), at: index)
             case 4: bytes.insert(contentsOf: bytes[index...].prefix(40), at: index)
             default: bytes.removeSubrange(index...)
             }
@@ -54,7 +51,7 @@ import Testing
             mutate(&bytes, &random)
             feed(bytes, &random)
         }
-        for _ in 0..<20 { feed(randomBytes(Int.random(in: 0...2000, using: &random), &random), &random) }
+        for _ in 0..<20 { feed(random.bytes(Int.random(in: 0...2000, using: &random)), &random) }
     }
 
     static func split(_ events: ByteBuffer) -> [ByteBuffer] {

@@ -1,3 +1,4 @@
+import LabSupport
 import NIOCore
 import Testing
 
@@ -100,7 +101,7 @@ import Testing
     @Test func anyBytesAreTaken() {
         var random = SystemRandomNumberGenerator()
         let whole = definition("CREATE USER foo")
-        for _ in 0..<2_000 {
+        for _ in 0..<Fuzz.rounds(2_000) {
             var damaged = whole
             for _ in 0..<4 {
                 damaged.setInteger(UInt8.random(in: 0...255, using: &random), at: Int.random(in: 0..<whole.writerIndex))

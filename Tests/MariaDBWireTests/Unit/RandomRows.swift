@@ -1,4 +1,5 @@
 import ClusterCore
+import LabSupport
 import NIOCore
 
 @testable import MariaDBWire
@@ -102,8 +103,7 @@ enum RandomRows {
                 let few = column % 2 == 0
                 let length = few ? [3, 0, 9][row % 3] : Int.random(in: 0...longest, using: &random)
                 little(UInt64(length), width)
-                body.writeBytes(
-                    (0..<length).map { few ? UInt8($0 + row % 3) : UInt8.random(in: 0...9, using: &random) })
+                body.writeBytes(few ? (0..<length).map { UInt8($0 + row % 3) } : random.bytes(length, mask: 7))
             }
             switch form {
             case .number(let width):
@@ -117,7 +117,7 @@ enum RandomRows {
                 little(value, width)
             case .decimal(let precision):
                 let width = precision / 9 * 4 + [0, 1, 1, 2, 2, 3, 3, 4, 4][precision % 9]
-                body.writeBytes((0..<width).map { _ in UInt8.random(in: 0...3, using: &random) })
+                body.writeBytes(random.bytes(width, mask: 3))
             case .text(let width): bytes(width, width == 1 ? 40 : 600)
             case .blob(let width): bytes(width, width == 1 ? 200 : 70_000 / 50)
             }

@@ -1,4 +1,5 @@
 import ClusterCore
+import LabSupport
 import NIOCore
 import Testing
 
@@ -122,7 +123,7 @@ import Testing
             Array("PROXY TCP6 2001:db8::1 ::ffff:1.2.3.4 56324 8007\r\n".utf8), binary(0x21, 0x11, fourEnds),
             binary(0x21, 0x21, [UInt8](repeating: 7, count: 36)),
         ]
-        for _ in 0..<50_000 {
+        for _ in 0..<Fuzz.rounds(50_000) {
             var bytes = valid.randomElement(using: &generator) ?? []
             for _ in 0..<Int.random(in: 1...4, using: &generator) {
                 switch Int.random(in: 0..<3, using: &generator) {

@@ -40,7 +40,7 @@ import Testing
         let seed = UInt64.random(in: 0 ... .max)
         print("compressed frames: seed \(seed)")
         var generator = SplitMix64(seed: seed)
-        for _ in 0..<200 {
+        for _ in 0..<Fuzz.rounds(200) {
             var wire: [UInt8] = []
             var wanted: [UInt8] = []
             for number in 0..<UInt8.random(in: 1...6, using: &generator) {
@@ -66,13 +66,7 @@ import Testing
     }
 
     private static func bytes(_ count: Int, of content: Content, using generator: inout SplitMix64) -> [UInt8] {
-        [UInt8](unsafeUninitializedCapacity: count) { bytes, initialized in
-            for index in 0..<count {
-                let byte = UInt8(truncatingIfNeeded: generator.next() >> 32)
-                bytes.initializeElement(at: index, to: content == .noise ? byte : 65 + byte % 4)
-            }
-            initialized = count
-        }
+        content == .noise ? generator.bytes(count) : generator.bytes(count, mask: 3, base: 65)
     }
 
     private func whole(_ parts: [[UInt8]]) -> [UInt8] { parts.reduce(into: []) { $0 += $1 } }
@@ -98,15 +92,19 @@ import Testing
         let seed = UInt64.random(in: 0 ... .max)
         print("packets in frames: seed \(seed)")
         var generator = SplitMix64(seed: seed)
-        for round in 0..<60 {
-            let sizes = (0..<Int.random(in: 1...40, using: &generator)).map { _ in
-                [0, 1, 40, 3_000, 65_531, 65_532, 65_533, 200_000][Int.random(in: 0..<8, using: &generator)]
+        for round in 0..<Fuzz.rounds(60) {
+            let pieceBytes = [1, 2, 3, 1_000, 70_000, .max][round % 6]
+            // Tiny pieces are slow, so they get at most one large packet.
+            let large = Int.random(in: 0..<8, using: &generator)
+            let sizes = (0..<Int.random(in: 1...40, using: &generator)).map { index in
+                let kinds = pieceBytes > 3 ? 8 : index == large ? 7 : 4
+                return [0, 1, 40, 3_000, 65_531, 65_532, 65_533, 200_000][Int.random(in: 0..<kinds, using: &generator)]
             }
             let packets = sizes.enumerated().map {
                 Self.packet($1, of: round % 2 == 0 ? .noise : .text, UInt8($0), using: &generator)
             }
             let frames = encode(
-                packets, pieceBytes: [1, 2, 3, 1_000, 70_000, .max][round % 6],
+                packets, pieceBytes: pieceBytes,
                 flushes: Bool.random(using: &generator))
             #expect(try decode(whole(frames)) == whole(packets))
             for frame in frames {
@@ -177,9 +175,9 @@ import Testing
         let seed = UInt64.random(in: 0 ... .max)
         print("damaged frames: seed \(seed)")
         var generator = SplitMix64(seed: seed)
-        for _ in 0..<20_000 {
+        for _ in 0..<Fuzz.rounds(20_000) {
             let count = Int.random(in: 1...400, using: &generator)
-            let plain = (0..<count).map { _ in UInt8.random(in: 60...70, using: &generator) }
+            let plain = generator.bytes(count, mask: 7, base: 60)
             var wire = frame(plain) + frame(plain, number: 1)
             for _ in 0..<Int.random(in: 1...4, using: &generator) {
                 wire[Int.random(in: wire.indices, using: &generator)] = UInt8.random(in: 0...255, using: &generator)

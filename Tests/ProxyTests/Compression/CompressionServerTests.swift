@@ -33,7 +33,7 @@ import Testing
             ["mariadb", "--no-defaults", "--compress", "--local-infile=1", "--max-allowed-packet=1G", "-N"] + arguments
                 + ["-h127.0.0.1", "-P\(fixture.port)", "-uapp", "-p\(ProxyFixture.password)", "shop"],
             input: input
-        ).split(separator: "\n").map(String.init)
+        ).components(separatedBy: "\n").filter { !$0.isEmpty }
     }
 
     @Test func answersAndCommandsOfAnySize() async throws {
@@ -56,7 +56,7 @@ import Testing
             #expect(text.count == 200_004)
             #expect(text[1].hasPrefix("2\t40000000\t") && text[2] == large && text.last == "end")
             for (index, line) in text[3..<200_003].enumerated()
-            where line.count != "\(index + 1)\t".count + (index + 1) % 300 {
+            where line.utf8.count != "\(index + 1)\t".utf8.count + (index + 1) % 300 {
                 Issue.record("row \(index + 1): \(line)")
                 break
             }
@@ -180,7 +180,7 @@ import Testing
             let bomb = CompressingClient.bomb(statementBytes: 500_000)
             // After this the proxy reads from the client in large pieces.
             var generator = SplitMix64(seed: 1)
-            let noise = (0..<4_000_000).map { _ in UInt8(truncatingIfNeeded: 48 + generator.next() % 42) }
+            let noise = generator.bytes(4_000_000, mask: 31, base: 48)
             client.send([3] + Array("DO LENGTH('".utf8) + noise + Array("')".utf8))
             #expect(try await client.packet().first == 0)
             let before = try residentBytes()

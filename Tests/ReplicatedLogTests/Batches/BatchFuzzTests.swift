@@ -1,4 +1,5 @@
 import ClusterCore
+import LabSupport
 import NIOCore
 import ReplicatedLog
 import Testing
@@ -20,7 +21,7 @@ import Testing
 
     @Test func randomBytes() {
         var random = SplitMix64(seed: 0xF022)
-        for _ in 0..<5000 {
+        for _ in 0..<Fuzz.rounds(5000) {
             var bytes = ByteBuffer(
                 bytes: (0..<random.int(0...200)).map { _ in UInt8.random(in: 0...255, using: &random) })
             digest(bytes)
@@ -47,7 +48,7 @@ import Testing
     /// With checksums made right, so that what is behind them is reached.
     @Test func changedFieldsUnderRightChecksums() throws {
         var random = SplitMix64(seed: 0xF1E1D)
-        for round in 0..<6000 {
+        for round in 0..<Fuzz.rounds(6000) {
             let batch = try Sample.transactions(
                 1...UInt64(random.int(1...4)), size: random.int(0...80), codec: round % 2 == 0 ? .none : .lz4)
             var bytes = batch.bytes

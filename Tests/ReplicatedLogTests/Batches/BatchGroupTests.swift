@@ -1,4 +1,5 @@
 import ClusterCore
+import LabSupport
 import NIOCore
 import ReplicatedLog
 import Testing
@@ -47,7 +48,7 @@ import Testing
         try BatchGroup.write(batches, LastBytes()).reduce(into: ByteBuffer()) { $0.writeImmutableBuffer($1) }
     }
 
-    @Test(arguments: 0..<60) func batchesComeBackByteForByte(seed: UInt64) throws {
+    @Test(arguments: Fuzz.seeds(60)) func batchesComeBackByteForByte(seed: UInt64) throws {
         var random = SplitMix64(seed: seed)
         let batches = try batches(&random)
         let wire = try wire(batches)
@@ -55,7 +56,7 @@ import Testing
         #expect(try BatchGroup.read(wire, LastBytesAgain.self) == batches.map { try $0.recoded(.none) }, "seed \(seed)")
     }
 
-    @Test(arguments: 0..<400) func damageIsFoundAndNeverTraps(seed: UInt64) throws {
+    @Test(arguments: Fuzz.seeds(400)) func damageIsFoundAndNeverTraps(seed: UInt64) throws {
         var random = SplitMix64(seed: seed)
         var wire = try wire(try batches(&random))
         let place = Int.random(in: 0..<wire.writerIndex, using: &random)

@@ -1,12 +1,13 @@
 import ClusterCore
 import DiskSimulation
+import LabSupport
 import NIOCore
 import ReplicatedLog
 import Testing
 
 /// A batch on its way over a link that compresses by itself: taken out of its codec and put back.
 @Suite struct RecodedBatchTests {
-    @Test(arguments: 0..<30) func aBatchComesBackByteForByte(seed: UInt64) throws {
+    @Test(arguments: Fuzz.seeds(30)) func aBatchComesBackByteForByte(seed: UInt64) throws {
         var random = SplitMix64(seed: seed)
         let entries = (1...UInt64.random(in: 1...40, using: &random)).map {
             Sample.transaction($0, size: Int.random(in: 0...4_000, using: &random))

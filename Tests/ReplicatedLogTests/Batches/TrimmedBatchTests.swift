@@ -1,4 +1,5 @@
 import ClusterCore
+import LabSupport
 import NIOCore
 import ReplicatedLog
 import Testing
@@ -34,7 +35,9 @@ import Testing
         }
     }
 
-    @Test(arguments: 0..<40, [Codec.lz4, .none]) func aBatchComesBackByteForByte(seed: UInt64, codec: Codec) throws {
+    @Test(arguments: Fuzz.seeds(40), [Codec.lz4, .none]) func aBatchComesBackByteForByte(seed: UInt64, codec: Codec)
+        throws
+    {
         var random = SplitMix64(seed: seed)
         let batch = try Sample.batch(1, entries(&random), term: 3, codec: codec)
         let wire = try TrimmedBatch.write(batch, Sums.self)
@@ -44,7 +47,7 @@ import Testing
         #expect(try received.recoded(.lz4).bytes == batch.recoded(.lz4).bytes)
     }
 
-    @Test(arguments: 0..<300) func damageIsFoundAndNeverTraps(seed: UInt64) throws {
+    @Test(arguments: Fuzz.seeds(300)) func damageIsFoundAndNeverTraps(seed: UInt64) throws {
         var random = SplitMix64(seed: seed)
         let batch = try Sample.batch(1, entries(&random))
         var wire = try TrimmedBatch.write(batch, Sums.self)

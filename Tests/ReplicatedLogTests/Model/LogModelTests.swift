@@ -1,6 +1,7 @@
 import ClusterCore
 import DiskSimulation
 import Foundation
+import LabSupport
 import NIOCore
 import Testing
 
@@ -13,7 +14,7 @@ import Testing
     static var seeds: [UInt64] {
         let environment = ProcessInfo.processInfo.environment
         if let seed = environment["WAL_MODEL_SEED"].flatMap(UInt64.init) { return [seed] }
-        return Array(1...(environment["WAL_MODEL_RUNS"].flatMap(UInt64.init) ?? 60)) + known
+        return Array(1...(environment["WAL_MODEL_RUNS"].flatMap(UInt64.init) ?? UInt64(Fuzz.rounds(60)))) + known
     }
 
     /// Seeds that once failed.

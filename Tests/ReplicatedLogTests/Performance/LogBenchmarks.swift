@@ -5,8 +5,7 @@ import Testing
 
 @testable import ReplicatedLog
 
-/// Figures, not verdicts: `WAL_BENCHMARK=1 swift test -c release --filter LogBenchmarks`; the number is the log's
-/// size in GB.
+/// The speed of the log: `scripts/bench.sh log`. `WAL_BENCHMARK` is the log's size in GB.
 @Suite(.serialized, .enabled(if: ProcessInfo.processInfo.environment["WAL_BENCHMARK"] != nil))
 struct LogBenchmarks {
     private let clock = ContinuousClock()

@@ -1,4 +1,5 @@
 import ClusterCore
+import LabSupport
 import NIOCore
 import NIOPosix
 import Synchronization
@@ -34,7 +35,7 @@ import Testing
             var buffer = ByteBuffer(integer: number)
             let size = random.next() % 50 == 0 ? 600_000 : Int(random.next() % 9_000)
             buffer.writeRepeatingByte(UInt8(number % 251), count: size / 2)
-            for _ in 0..<(size / 16) { buffer.writeInteger(random.next()) }
+            buffer.writeBytes(random.bytes(size / 2))
             return buffer
         }
 
@@ -164,7 +165,7 @@ import Testing
 
     /// The property of the whole: whatever breaks, the receiver sees the sequence without gaps, and what is sent again
     /// is not more than was under way.
-    @Test(arguments: 0..<6) func cutsAndStallsLoseAndInventNothing(seed: UInt64) async throws {
+    @Test(arguments: Fuzz.seeds(6)) func cutsAndStallsLoseAndInventNothing(seed: UInt64) async throws {
         let streams = Int(seed % 3) + 1
         let window = 1 << 20
         let (sent, received, link) = try await exchange(seed: seed, count: 3_000) {

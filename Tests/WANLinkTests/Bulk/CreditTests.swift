@@ -1,4 +1,5 @@
 import ClusterCore
+import LabSupport
 import NIOCore
 import Testing
 
@@ -51,7 +52,7 @@ import Testing
         #expect(grant.limit == 800, "what was given is not taken back")
     }
 
-    @Test(arguments: 0..<100) func neitherSideEverHoldsMoreThanTheWindowAndOneFrame(seed: UInt64) throws {
+    @Test(arguments: Fuzz.seeds(100)) func neitherSideEverHoldsMoreThanTheWindowAndOneFrame(seed: UInt64) throws {
         var random = SplitMix64(seed: seed)
         let window = Int.random(in: 1...10_000, using: &random)
         var grant = CreditGrant(windowBytes: window)

@@ -1,4 +1,5 @@
 import ClusterCore
+import LabSupport
 import NIOCore
 import Testing
 
@@ -9,7 +10,7 @@ import Testing
         BulkFrame(sequence: sequence, form: .stored, cost: 10, rawBytes: 8, content: ByteBuffer(integer: sequence))
     }
 
-    @Test(arguments: 0..<100) func anyOrderOfStreamsComesOutInOrder(seed: UInt64) throws {
+    @Test(arguments: Fuzz.seeds(100)) func anyOrderOfStreamsComesOutInOrder(seed: UInt64) throws {
         var random = SplitMix64(seed: seed)
         let streams = Int.random(in: 1...8, using: &random)
         var queues = [[UInt64]](repeating: [], count: streams)

@@ -1,5 +1,6 @@
 import CZstd
 import ClusterCore
+import LabSupport
 import NIOCore
 import Testing
 
@@ -17,7 +18,7 @@ import Testing
         return buffer
     }
 
-    @Test(arguments: 0..<20) func piecesComeBackWhateverTheirSizesAndLevels(seed: UInt64) throws {
+    @Test(arguments: Fuzz.seeds(20)) func piecesComeBackWhateverTheirSizesAndLevels(seed: UInt64) throws {
         var random = SplitMix64(seed: seed)
         let (compressor, decompressor) = (try StreamCompressor(), try StreamDecompressor())
         for _ in 0..<30 {
@@ -67,7 +68,7 @@ import Testing
         #expect(throws: BulkError.self) { try StreamDecompressor().decompress(piece, rawBytes: 32 << 20) }
     }
 
-    @Test(arguments: 0..<300) func damagedPiecesNeverTrap(seed: UInt64) throws {
+    @Test(arguments: Fuzz.seeds(300)) func damagedPiecesNeverTrap(seed: UInt64) throws {
         var random = SplitMix64(seed: seed)
         let (compressor, decompressor) = (try StreamCompressor(), try StreamDecompressor())
         let rows = Self.rows(100, using: &random)
@@ -86,7 +87,7 @@ import Testing
         } catch { #expect(!error.description.isEmpty) }
     }
 
-    @Test(arguments: 0..<200) func damagedContentOfAPieceNeverTraps(seed: UInt64) throws {
+    @Test(arguments: Fuzz.seeds(200)) func damagedContentOfAPieceNeverTraps(seed: UInt64) throws {
         var random = SplitMix64(seed: seed)
         let content = ByteBuffer(
             bytes: (0..<Int.random(in: 0...60, using: &random)).map { _ in UInt8(random.next() % 4) })

@@ -6,8 +6,7 @@ import NIOPosix
 import Testing
 import WANLink
 
-/// How fast the lines are on loopback. Runs only when asked, and only means something in a release build:
-/// `LINK_BENCHMARK=1 swift test -c release --filter LinkBenchmarks`.
+/// The speed of links on loopback: `scripts/bench.sh link`.
 @Suite(.serialized, .enabled(if: ProcessInfo.processInfo.environment["LINK_BENCHMARK"] != nil))
 struct LinkBenchmarks {
     /// Answers each control frame with one, and each bulk frame with a control frame, as a follower does.

@@ -1,24 +1,25 @@
 import ClusterCore
 import Foundation
+import LabSupport
 import NIOCore
 import NIOPosix
-import NIOSSL
+import TLS
 import Testing
 
 @testable import WANLink
 
 /// Callers that no well-behaved node is: each is closed, with one line in the log, and costs little.
 @Suite(.timeLimit(.minutes(5))) struct HostileCallerTests {
-    /// Connects with a TLS of its own making.
+    /// Connects with the given TLS settings instead of those of a member.
     private func connect(
-        to node: TestNode, _ context: NIOSSLContext, heard: Observed<[FrameType]> = Observed([])
+        to node: TestNode, _ context: TLSContext, heard: Observed<[FrameType]> = Observed([])
     ) async throws -> any Channel {
         let port = node.network.localPort
         return try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton.next())
             .channelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
                     try channel.pipeline.syncOperations.addHandlers(
-                        try NIOSSLClientHandler(context: context, serverHostname: nil), Hearer(heard))
+                        try TLSHandler(dialling: nil, with: context), Hearer(heard))
                 }
             }
             .connect(host: "127.0.0.1", port: port).get()
@@ -105,10 +106,9 @@ import Testing
     @Test func tls12() async throws {
         let authority = try TestAuthority()
         let host = try await TestNode.start(1, of: authority)
-        let old = try authority.client(as: authority.texts("node-2"), maximum: .tlsv12)
         try await expectOneLine(host, "does not speak TLS 1.3", times: 5) {
-            let channel = try await connect(to: host, old)
-            try await channel.closeFuture.get()
+            let command = ["openssl", "s_client", "-tls1_2", "-connect", "127.0.0.1:\(host.network.localPort)"]
+            await #expect(throws: MariaDBServerError.self) { try await MariaDBServer.run(command) }
         }
     }
 

@@ -1,5 +1,6 @@
+import Cryptography
 import Foundation
-import NIOSSL
+import TLS
 
 @testable import WANLink
 
@@ -27,20 +28,11 @@ final class TestAuthority: Sendable {
     }
 
     /// A client that trusts this authority and shows the given certificate, or none.
-    func client(
-        as texts: TLSMaterial.Texts? = nil, maximum: TLSVersion? = nil, trustAll: Bool = false
-    ) throws -> NIOSSLContext {
-        var configuration = TLSConfiguration.makeClientConfiguration()
-        configuration.trustRoots = .certificates(try NIOSSLCertificate.fromPEMBytes(Array(pem.utf8)))
-        configuration.certificateVerification = trustAll ? .none : .noHostnameVerification
-        configuration.maximumTLSVersion = maximum
-        if let texts {
-            configuration.certificateChain = try NIOSSLCertificate.fromPEMBytes(Array(texts.certificate.utf8))
-                .map { .certificate($0) }
-            configuration.privateKey = .privateKey(
-                try NIOSSLPrivateKey(bytes: Array(texts.privateKey.utf8), format: .pem))
+    func client(as texts: TLSMaterial.Texts? = nil) throws -> TLSContext {
+        let identity = try texts.map {
+            try TLSIdentity(chain: Certificate.all(inPEM: $0.certificate), keyPEM: $0.privateKey)
         }
-        return try NIOSSLContext(configuration: configuration)
+        return try TLSContext(identity, trusting: .signed(by: .only(Certificate.all(inPEM: pem))), from: .v13)
     }
 }
 

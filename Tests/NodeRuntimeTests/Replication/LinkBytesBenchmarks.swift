@@ -8,11 +8,11 @@ import Testing
 @testable import NodeRuntime
 @testable import WANLink
 
-/// What the link makes of a binlog: `LINK_BENCHMARK=/path/to/binlog.000002` prints bytes and speed at each level, in rows and in columns.
-@Suite struct LinkBytesBenchmark {
-    @Test(.enabled(if: ProcessInfo.processInfo.environment["LINK_BENCHMARK"] != nil))
+/// Bytes and speed at each compression level, by rows and by columns: `LINK_BENCHMARK_FILE=BINLOG scripts/bench.sh link`.
+@Suite struct LinkBytesBenchmarks {
+    @Test(.enabled(if: ProcessInfo.processInfo.environment["LINK_BENCHMARK_FILE"] != nil))
     func measure() throws {
-        let path = ProcessInfo.processInfo.environment["LINK_BENCHMARK"] ?? ""
+        let path = ProcessInfo.processInfo.environment["LINK_BENCHMARK_FILE"] ?? ""
         let messages = try Self.messages(ByteBuffer(bytes: try Data(contentsOf: URL(fileURLWithPath: path))))
         let logged = AppendCompression(codec: .lz4)
         for groups in [false, true] {

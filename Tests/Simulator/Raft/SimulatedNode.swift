@@ -2,8 +2,7 @@ import ClusterCore
 import DiskSimulation
 import Logging
 import NIOCore
-
-@testable import ReplicatedLog
+import ReplicatedLog
 
 /// A node of the simulation: the agent's own ``ReplicatedLog`` while it runs, on a disk that fails and loses power.
 final class SimulatedNode {

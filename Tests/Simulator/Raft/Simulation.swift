@@ -1,6 +1,5 @@
 import ClusterCore
-
-@testable import ReplicatedLog
+import ReplicatedLog
 
 /// A whole cluster in one thread and one seed: nodes, network, disks, clocks, faults, and checks after every step.
 ///

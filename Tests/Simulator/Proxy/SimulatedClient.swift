@@ -2,8 +2,7 @@ import ClusterCore
 import MariaDBWire
 import NIOCore
 import NIOEmbedded
-
-@testable import Proxy
+import Proxy
 
 /// A client that compares every answer with that of one server which never fails, and on which nobody else works.
 ///
@@ -79,7 +78,7 @@ final class SimulatedClient {
         if world.below(3) > 0 { capabilities.insert(.deprecateEOF) }
         if world.below(2) == 0 { capabilities.insert(.sessionTracking) }
         if reference.schema != nil { capabilities.insert(.connectWithDatabase) }
-        guard let session = world.shared.admit({ ProxySession(worker: world.worker, connectionID: $0) }) else { return }
+        guard let session = world.worker.admit() else { return }
         let down = world.line()
         let channel = EmbeddedChannel(loop: world.loop)
         (channel.localAddress, channel.remoteAddress) = (Self.address, Self.address)

@@ -1,8 +1,7 @@
 import ClusterCore
 import DiskSimulation
 import NIOCore
-
-@testable import ReplicatedLog
+import ReplicatedLog
 
 /// What the agent does around a node's ``ReplicatedLog``: it passes on what that says, writes when it is asked to, and reports.
 extension Simulation {

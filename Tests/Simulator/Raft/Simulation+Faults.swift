@@ -1,7 +1,6 @@
 import ClusterCore
 import DiskSimulation
-
-@testable import ReplicatedLog
+import ReplicatedLog
 
 /// What befalls the cluster, and what its operators do.
 extension Simulation {

@@ -3,9 +3,8 @@ import Logging
 import MariaDBWire
 import NIOCore
 import NIOEmbedded
+import Proxy
 import Statements
-
-@testable import Proxy
 
 /// What is broken on purpose, to show that the simulation finds it.
 enum ProxySabotage: CaseIterable {
@@ -15,6 +14,14 @@ enum ProxySabotage: CaseIterable {
     case refusedAndDone
     /// New connections miss a variable of the session.
     case forgottenVariables
+}
+
+private struct PasswordlessAccounts: ProxyAccountSource {
+    func accounts(named user: String) async throws -> [ProxyAccount] {
+        [ProxyAccount(host: "%", user: user, methods: [.empty])]
+    }
+    func catchUp() async {}
+    func serverVersion() async -> String? { nil }
 }
 
 /// One event loop of a proxy, the production types themselves, between simulated clients and simulated servers. Time is virtual, and
@@ -27,20 +34,12 @@ final class ProxyWorld {
         var lost = 0
         var survived = 0
         var atReplica = 0
-
-        mutating func add(_ other: Counts) {
-            statements += other.statements
-            faults += other.faults
-            lost += other.lost
-            survived += other.survived
-            atReplica += other.atReplica
-        }
     }
 
     let loop = EmbeddedEventLoop()
     let cluster = ModelCluster()
     let sabotage: ProxySabotage?
-    let shared = ProxyShared(number: 1, connectionsMax: 1_000)
+    private let tracing: Bool
     private(set) var worker: ProxyWorker
     var random: SplitMix64
     var counts = Counts()
@@ -55,7 +54,15 @@ final class ProxyWorld {
     private var lastHeard = NIODeadline.uptimeNanoseconds(0)
     private(set) var clients: [SimulatedClient] = []
 
-    init(seed: UInt64, accounts: AccountCache, sabotage: ProxySabotage? = nil) {
+    /// A cache that already holds the clients' account, so that a login never leaves the simulated event loop.
+    static func accounts() async throws -> AccountCache {
+        let accounts = AccountCache(PasswordlessAccounts())
+        _ = try await accounts.accounts(named: "app", fresh: false)
+        return accounts
+    }
+
+    init(seed: UInt64, accounts: AccountCache, sabotage: ProxySabotage?, tracing: Bool) {
+        self.tracing = tracing
         random = SplitMix64(seed: seed)
         self.sabotage = sabotage
         let cluster = cluster
@@ -71,7 +78,8 @@ final class ProxyWorld {
         if sabotage == .staleReads { configuration.readConsistency = .eventual }
         let dialler = SimulatedDialler()
         worker = ProxyWorker(
-            eventLoop: loop, configuration: configuration, accounts: accounts, dialler: dialler, shared: shared,
+            eventLoop: loop, configuration: configuration, accounts: accounts, dialler: dialler,
+            shared: ProxyShared(number: 1, connectionsMax: 1_000),
             logger: Logger(label: "simulation") { _ in SwiftLogNoOpLogHandler() })
         dialler.world = self
     }
@@ -98,7 +106,7 @@ final class ProxyWorld {
     func hasChanged(since time: NIODeadline) -> Bool { counts.faults > 0 && lastChange + .seconds(2) > time }
 
     func tell(_ text: @autoclosure () -> String) {
-        if SimulationSettings.isReplay { print("\(loop.now.uptimeNanoseconds / 1_000) µs: \(text())") }
+        if tracing { print("\(loop.now.uptimeNanoseconds / 1_000) µs: \(text())") }
     }
 
     // MARK: Time and lines

@@ -1,0 +1,50 @@
+/// A deliberate bug that the simulator must detect. This tests the simulator's checks, not the product.
+struct InjectedBug: Sendable {
+    let name: String
+    /// The seeds to try, in this order.
+    let seeds: [UInt64]
+    /// Throws if the run with that seed detects the bug.
+    let run: @Sendable (UInt64) async throws -> Void
+
+    static var all: [InjectedBug] {
+        let logs = Sabotage.allCases.map { bug in
+            InjectedBug(name: "logs: \(bug)", seeds: [bug.likelySeed] + (1...1_000)) {
+                _ = try SimulatedSystem.runLogs(Scenario(seed: $0, steps: SimulatedSystem.steps / 5, sabotage: bug))
+            }
+        }
+        let databases = DatabaseSabotage.allCases.map { bug in
+            InjectedBug(name: "databases: \(bug)", seeds: [bug.likelySeed] + (1...200)) {
+                _ = try SimulatedSystem.runDatabases(seed: $0, sabotage: bug)
+            }
+        }
+        let proxy = ProxySabotage.allCases.map { bug in
+            InjectedBug(name: "proxy: \(bug)", seeds: Array(1...50)) {
+                _ = try await SimulatedSystem.runProxy(seed: $0, sabotage: bug)
+            }
+        }
+        let bridges = BridgeSabotage.allCases.map { bug in
+            InjectedBug(name: "bridges: \(bug)", seeds: Array(1...40)) {
+                _ = try SimulatedSystem.runBridges(seed: $0, sabotage: bug)
+            }
+        }
+        return logs + databases + proxy + bridges
+    }
+
+    static func areAllDetected() async -> Bool {
+        await withTaskGroup(of: Bool.self) { group in
+            for bug in all { group.addTask { await bug.isDetected() } }
+            return await group.reduce(true) { $0 && $1 }
+        }
+    }
+
+    private func isDetected() async -> Bool {
+        for seed in seeds {
+            do { try await run(seed) } catch {
+                print("\(name): detected by seed \(seed), \(error)")
+                return true
+            }
+        }
+        print("FAILED: \(name): none of \(seeds.count) seeds detected it")
+        return false
+    }
+}

@@ -1,0 +1,80 @@
+/// What the simulator can run. A seed determines a whole run.
+enum SimulatedSystem: String, CaseIterable, Sendable {
+    /// Raft and the replicated log, on simulated disks and networks.
+    case logs
+    /// The same, while the votes move between two sites.
+    case sites
+    /// Clusters with model databases.
+    case databases
+    /// The same, with clean restarts of the databases at any time, as for an upgrade.
+    case restarts
+    /// Client sessions at the proxy.
+    case proxy
+    /// Bridges between two Galera sites.
+    case bridges
+
+    /// Runs one seed, and throws if an invariant is violated.
+    ///
+    /// - Returns: What happened in the run, for display.
+    @discardableResult
+    func run(seed: UInt64, tracing: Bool = false) async throws -> String {
+        switch self {
+        case .logs: "\(try Self.runLogs(Scenario(seed: seed, steps: Self.steps), tracing: tracing))"
+        case .sites: "\(try Self.runSites(seed: seed, tracing: tracing))"
+        case .databases: "\(try Self.runDatabases(seed: seed, tracing: tracing))"
+        case .restarts: "\(try Self.runDatabases(seed: seed, restarts: true, tracing: tracing))"
+        case .proxy: "\(try await Self.runProxy(seed: seed, tracing: tracing))"
+        case .bridges: "\(try Self.runBridges(seed: seed))"
+        }
+    }
+
+    /// The length of one run of a cluster.
+    static let steps = 20_000
+
+    static func runLogs(_ scenario: Scenario, tracing: Bool = false) throws -> Simulation.Counts {
+        let simulation = Simulation(scenario, tracing: tracing)
+        try run(simulation)
+        return simulation.counts
+    }
+
+    static func runSites(seed: UInt64, tracing: Bool = false) throws -> Simulation.Counts {
+        var scenario = Scenario(seed: seed, steps: steps)
+        scenario.moveVotes()
+        return try runLogs(scenario, tracing: tracing)
+    }
+
+    static func runDatabases(
+        seed: UInt64, sabotage: DatabaseSabotage? = nil, rebuilds: Bool = true, restarts: Bool = false,
+        tracing: Bool = false
+    ) throws -> DatabaseWorld.Counts {
+        var scenario = Scenario(seed: seed, steps: steps)
+        // Retention, membership changes and leadership transfers are covered by `logs`.
+        (scenario.trims, scenario.transfers, scenario.changesMembership, scenario.spares) = (false, false, false, 0)
+        (scenario.rebuilds, scenario.restarts) = (rebuilds, restarts)
+        let simulation = Simulation(scenario, tracing: tracing)
+        let world = DatabaseWorld(simulation, sabotage: sabotage)
+        try run(simulation)
+        return world.counts
+    }
+
+    static func runProxy(
+        seed: UInt64, sabotage: ProxySabotage? = nil, tracing: Bool = false
+    ) async throws -> ProxyWorld.Counts {
+        let world = ProxyWorld(
+            seed: seed, accounts: try await ProxyWorld.accounts(), sabotage: sabotage, tracing: tracing)
+        do { try world.run(statements: 4_000) } catch {
+            throw Violation("statement \(world.counts.statements): \(error)")
+        }
+        return world.counts
+    }
+
+    static func runBridges(seed: UInt64, sabotage: BridgeSabotage? = nil) throws -> BridgeWorld.Counts {
+        let world = BridgeWorld(seed: seed, sabotage: sabotage)
+        try world.run(steps: 40_000)
+        return world.counts
+    }
+
+    private static func run(_ simulation: Simulation) throws {
+        do { try simulation.run() } catch { throw Violation("step \(simulation.counts.steps): \(error)") }
+    }
+}
