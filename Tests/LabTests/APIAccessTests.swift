@@ -47,8 +47,7 @@ extension LabTests {
         }
 
         /// No host can reach another's HTTP port, and nobody has a token.
-        @Test func commandsUseTheSocketAndMembersTheirLinks() throws {
-            guard LabNetwork.isAvailable else { return print("skipped: network namespaces need root") }
+        @Test(.needs(.namespaces)) func commandsUseTheSocketAndMembersTheirLinks() throws {
             let network = try LabNetwork(hosts: 2)
             defer { network.remove() }
             try LabTests.withCluster("api-links", nodes: 0, settings: LabCluster.patientElections, tls: true) {
@@ -139,10 +138,8 @@ extension LabTests {
             }
         }
 
-        @Test func aReverseProxyThatAddsNoHeaderIsNoLocalCaller() throws {
-            guard geteuid() == 0, let program = ProcessInfo.processInfo.environment["WOLFSCALE_NGINX"] else {
-                return print("skipped: this needs root and nginx")
-            }
+        @Test(.needs(.nginx)) func aReverseProxyThatAddsNoHeaderIsNoLocalCaller() throws {
+            let program = try #require(ProcessInfo.processInfo.environment["WOLFSCALE_NGINX"])
             try LabTests.withCluster("api-nginx", nodes: 1) { cluster in
                 let (api, port, folder) = (cluster.nodes[0].apiPort, try FreePort.take(), cluster.folder)
                 let paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map {

@@ -39,7 +39,7 @@ extension LabTests {
                 }
                 try write(50)
                 try Lab.eventually("the first backup is made without being asked for") {
-                    try backup(leader)?["last_copy"] is String
+                    try leader.status().backup?.lastCopy != nil
                 }
                 moments = []
                 try write(200)
@@ -47,7 +47,7 @@ extension LabTests {
                 try write(100)
                 let last = try leader.status().log.committedLsn
                 try Lab.eventually("the log is stored") {
-                    (try backup(leader)?["logged_through_lsn"] as? Int ?? 0) >= Int(last)
+                    try leader.status().backup?.loggedThroughLsn ?? 0 >= last
                 }
                 let list = try cluster.command(leader, ["backup", "list"])
                 #expect(list.split(separator: "\n").filter { $0.contains("node-") }.count == 2, "\(list)")
@@ -100,7 +100,7 @@ extension LabTests {
                 try session.query("ALTER EVENT rests DISABLE")
                 let last = try leader.status().log.committedLsn
                 try Lab.eventually("the change is stored") {
-                    try (backup(leader)?["logged_through_lsn"] as? Int ?? 0) >= Int(last)
+                    try leader.status().backup?.loggedThroughLsn ?? 0 >= last
                         && FileManager.default.contents(atPath: folder + "/store/events")?
                             .firstRange(of: Data("shop.rests".utf8)) != nil
                 }
@@ -150,16 +150,13 @@ extension LabTests {
         }
 
         /// The server verifies every signature, and another client reads the bucket.
-        @Test func aBucketHoldsTheSame() throws {
+        @Test(.needs(.python("boto3"))) func aBucketHoldsTheSame() throws {
             let folder = try Lab.makeFolder("bucket")
             defer { try? FileManager.default.removeItem(atPath: folder) }
             try FileManager.default.createDirectory(atPath: folder + "/objects", withIntermediateDirectories: true)
             let port = try FreePort.take()
             let clients = URL(fileURLWithPath: #filePath).deletingLastPathComponent().path + "/Clients"
-            let python = ProcessInfo.processInfo.environment["WOLFSCALE_PYTHON"] ?? "python3"
-            guard try Lab.run(python, ["-c", "import boto3"], expecting: nil).status == 0 else {
-                return print("skipped: boto3 is not installed")
-            }
+            let python = Lab.python
             let server = try Child([python, clients + "/s3server.py", "\(port)", folder + "/objects"])
             defer { server.end() }
             let address = "s3://test-bucket/shop?endpoint=http://127.0.0.1:\(port)"
@@ -176,13 +173,13 @@ extension LabTests {
                 #expect(!inherited.contains("test-secret"), "the database has the bucket's key")
                 try node.client().query("CREATE TABLE journal (id INT PRIMARY KEY)")
                 try Lab.eventually("the data is stored") {
-                    try backup(node)?["last_copy"] is String
+                    try node.status().backup?.lastCopy != nil
                 }
                 try node.client().query("INSERT INTO journal VALUES (1)")
                 let gtid = try node.client().query("SELECT @@gtid_binlog_pos").scalar ?? ""
                 try Lab.eventually("the log is stored") {
-                    let (status, committed) = try (backup(node), node.status().log.committedLsn)
-                    return status?["logged_through_lsn"] as? UInt64 ?? 0 >= committed
+                    let status = try node.status()
+                    return status.backup?.loggedThroughLsn ?? 0 >= status.log.committedLsn
                 }
                 let list = try Lab.run(
                     python, [clients + "/s3list.py", "\(port)"], environment: credentials
@@ -197,11 +194,6 @@ extension LabTests {
                     Lab.agent, ["backup", "list", "--config", node.configuration], environment: wrong, expecting: 1)
                 #expect(refused.output.contains("SignatureDoesNotMatch"), "\(refused.output)")
             }
-        }
-
-        private func backup(_ node: LabNode) throws -> [String: Any]? {
-            let answer = try node.http("GET", "/status")
-            return (try JSONSerialization.jsonObject(with: answer.body) as? [String: Any])?["backup"] as? [String: Any]
         }
 
         /// - Returns: how many rows the restored server has when it has applied everything.

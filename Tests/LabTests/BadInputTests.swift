@@ -90,7 +90,7 @@ extension LabTests {
             }
         }
 
-        @Test(.enabled(if: geteuid() == 0, "mounting a small tmpfs needs root"))
+        @Test(.needs(.mounts))
         func aFullDiskStopsTheAgentAndLosesNothing() throws {
             try withNode("full") { cluster, node in
                 let wal = node.dataDirectory + "/wal"

@@ -14,11 +14,16 @@ struct BridgeTests {
     ) throws {
         let lab = try BridgeLab(
             name: name, nodes: nodes, witness: witness, settings: settings, timeouts: GaleraCluster.patient, wan: line)
-        defer { lab.remove() }
-        do {
+        try run(lab) {
             try lab.start()
             try body(lab)
-        } catch {
+        }
+    }
+
+    /// The same for a bridge that `body` starts.
+    static func run(_ lab: BridgeLab, _ body: () throws -> Void) throws {
+        defer { lab.remove() }
+        do { try body() } catch {
             for agent in lab.agents { print("--- \(agent.id)\n\(lab.tail(agent, lines: 40))") }
             for node in lab.clusters.flatMap(\.nodes) { print("--- \(node.name)\n\(node.tail())") }
             throw error

@@ -3,15 +3,12 @@ import LabSupport
 import Testing
 
 extension LabTests {
-    /// The web console as a person sees it. Passed over without Chromium, which `scripts/test.sh` installs.
+    /// The web console as a person sees it.
     @Suite struct ConsolePageTests {
         private static let program = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
             .appendingPathComponent("Clients/console_page.py").path
 
-        @Test func thePageShowsAFailoverAndMovesTheLeader() throws {
-            guard try Lab.run("chromium", ["--version"], expecting: nil).status == 0 else {
-                return print("passed over: the web console in a browser, Chromium is not installed")
-            }
+        @Test(.needs(.program("chromium"))) func thePageShowsAFailoverAndMovesTheLeader() throws {
             try LabTests.withCluster("console") { cluster in
                 let leader = try cluster.leader()
                 let viewer = try #require(cluster.followers().first)

@@ -82,7 +82,7 @@ extension LabTests {
             } catch { return nil }
         }
 
-        @Test(.enabled(if: geteuid() == 0, "mounting a small tmpfs needs root"))
+        @Test(.needs(.mounts))
         func aFullDiskIsNamedAndTheDatabaseStaysUntilThereIsRoom() throws {
             try LabTests.withCluster("full-copy", nodes: 0) { cluster in
                 for _ in 1...3 { try cluster.addNode() }

@@ -8,7 +8,8 @@ extension LabTests {
     /// Rows through the HTTP API of a real cluster.
     @Suite struct DataAPITests {
         @Test func largeAnswersAreStreamedInBoundedMemory() throws {
-            try LabTests.withCluster("stream", nodes: 1) { cluster in
+            // An unoptimised agent needs longer than the default timeout.
+            try LabTests.withCluster("stream", nodes: 1, settings: ["api": ["query_timeout_ms = 500000"]]) { cluster in
                 let node = try cluster.waitUntilWritable()
                 let agent = try #require(node.agentPID)
                 let before = ProcessUsage.peakResidentMB(agent)
@@ -78,60 +79,6 @@ extension LabTests {
             }
         }
 
-        @Test func followersReadWhatTheyAreAskedToWaitFor() throws {
-            try LabTests.withCluster("query") { cluster in
-                let leader = try cluster.leader()
-                let followers = try cluster.followers()
-                _ = try post(leader, "/write/ddl", #"{"ddl": "CREATE TABLE t (id BIGINT PRIMARY KEY, v INT)"}"#)
-                for round in 1...20 {
-                    let follower = followers[round % followers.count]
-                    let write = """
-                        {"operations": [{"insert": {"table": "t", "values": {"v": \(round)}}},
-                        {"sql": "UPDATE t SET v = v + ? WHERE v = ?", "params": [1000, \(round)], "expect_rows": 1}]}
-                        """
-                    let written = try post(follower, "/write/transaction", write)
-                    let gtid = try #require(written["gtid"] as? String)
-                    let query =
-                        #"{"sql": "SELECT COUNT(*) FROM t WHERE v > ?", "params": [1000], "after": "\#(gtid)"}"#
-                    let read = try post(followers[(round + 1) % followers.count], "/query", query)
-                    let row = try #require((read["rows"] as? [[Int]])?.first)
-                    #expect(row[0] == round)
-                }
-                // Where they are answered: eventual reads here, leader reads there.
-                let follower = followers[0]
-                try leader.administrator().createPortView()
-                try cluster.waitUntilApplied()
-                let who = "SELECT port FROM reader"
-                let there = try post(follower, "/query", #"{"sql": "\#(who)", "consistency": "leader"}"#)
-                #expect((there["rows"] as? [[Int]]) == [[leader.databasePort]])
-                let here = try post(follower, "/query", #"{"sql": "\#(who)", "consistency": "eventual"}"#)
-                #expect((here["rows"] as? [[Int]]) == [[follower.databasePort]])
-                let refused = try follower.http("POST", "/query", body: #"{"sql": "DELETE FROM t"}"#)
-                #expect(refused.status == 400)
-                // A large answer through a follower that passes the query on.
-                let large = try follower.http(
-                    "POST", "/query",
-                    body: #"{"sql": "SELECT seq, REPEAT('x', 100) FROM seq_1_to_100000", "consistency": "leader"}"#)
-                #expect(large.status == 200 && large.body.count > 10_000_000)
-                #expect(String(decoding: large.body.suffix(20), as: UTF8.self).hasSuffix("\"truncated\":false}"))
-                var ids: [Int] = []
-                for node in cluster.nodes { ids += try post(node, "/ids?count=5000", "{}")["ids"] as? [Int] ?? [] }
-                #expect(Set(ids).count == 15_000)
-                let document = try leader.http("GET", "/openapi.json")
-                #expect(document.status == 200)
-            }
-        }
-
-        private func post(_ node: LabNode, _ path: String, _ body: String) throws -> [String: Any] {
-            let answer = try node.http("POST", path, body: body)
-            let text = String(decoding: answer.body, as: UTF8.self)
-            guard answer.status == 200,
-                let object = try JSONSerialization.jsonObject(with: answer.body) as? [String: Any]
-            else {
-                throw LabError("\(path) \(body): \(answer.status) \(text)")
-            }
-            return object
-        }
     }
 }
 
@@ -198,5 +145,60 @@ private final class KeyedWriter: @unchecked Sendable {
             }
         }
         lock.withLock { found.append("\(key) was never answered") }
+    }
+}
+
+extension LabTests.SharedClusterTests {
+    @Test func followersReadWhatTheyAreAskedToWaitFor() throws {
+        let leader = try cluster.leader()
+        let followers = try cluster.followers()
+        _ = try post(leader, "/write/ddl", #"{"ddl": "CREATE TABLE t (id BIGINT PRIMARY KEY, v INT)"}"#)
+        for round in 1...20 {
+            let follower = followers[round % followers.count]
+            let write = """
+                {"operations": [{"insert": {"table": "t", "values": {"v": \(round)}}},
+                {"sql": "UPDATE t SET v = v + ? WHERE v = ?", "params": [1000, \(round)], "expect_rows": 1}]}
+                """
+            let written = try post(follower, "/write/transaction", write)
+            let gtid = try #require(written["gtid"] as? String)
+            let query =
+                #"{"sql": "SELECT COUNT(*) FROM t WHERE v > ?", "params": [1000], "after": "\#(gtid)"}"#
+            let read = try post(followers[(round + 1) % followers.count], "/query", query)
+            let row = try #require((read["rows"] as? [[Int]])?.first)
+            #expect(row[0] == round)
+        }
+        // Where they are answered: eventual reads here, leader reads there.
+        let follower = followers[0]
+        try leader.administrator().createPortView()
+        try cluster.waitUntilApplied()
+        let who = "SELECT port FROM reader"
+        let there = try post(follower, "/query", #"{"sql": "\#(who)", "consistency": "leader"}"#)
+        #expect((there["rows"] as? [[Int]]) == [[leader.databasePort]])
+        let here = try post(follower, "/query", #"{"sql": "\#(who)", "consistency": "eventual"}"#)
+        #expect((here["rows"] as? [[Int]]) == [[follower.databasePort]])
+        let refused = try follower.http("POST", "/query", body: #"{"sql": "DELETE FROM t"}"#)
+        #expect(refused.status == 400)
+        // A large answer through a follower that passes the query on.
+        let large = try follower.http(
+            "POST", "/query",
+            body: #"{"sql": "SELECT seq, REPEAT('x', 100) FROM seq_1_to_100000", "consistency": "leader"}"#)
+        #expect(large.status == 200 && large.body.count > 10_000_000)
+        #expect(String(decoding: large.body.suffix(20), as: UTF8.self).hasSuffix("\"truncated\":false}"))
+        var ids: [Int] = []
+        for node in cluster.nodes { ids += try post(node, "/ids?count=5000", "{}")["ids"] as? [Int] ?? [] }
+        #expect(Set(ids).count == 15_000)
+        let document = try leader.http("GET", "/openapi.json")
+        #expect(document.status == 200)
+    }
+
+    private func post(_ node: LabNode, _ path: String, _ body: String) throws -> [String: Any] {
+        let answer = try node.http("POST", path, body: body)
+        let text = String(decoding: answer.body, as: UTF8.self)
+        guard answer.status == 200,
+            let object = try JSONSerialization.jsonObject(with: answer.body) as? [String: Any]
+        else {
+            throw LabError("\(path) \(body): \(answer.status) \(text)")
+        }
+        return object
     }
 }

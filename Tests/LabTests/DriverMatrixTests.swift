@@ -8,39 +8,40 @@ extension LabTests {
     /// Applications speak through drivers, which send settings, pings and cancellations by themselves. Each of them must see the same
     /// through a follower's proxy as at the leader's database.
     @Suite struct DriverMatrixTests {
-        @Test func everyDriverSeesOneServer() throws {
+        @Test(.needs(.drivers)) func everyDriverSeesOneServer() throws {
+            try requireOneServer(DriverProgram.all().filter { !$0.isOptional })
+        }
+
+        @Test(.needs(.connectorC)) func theNewestConnectorCSeesOneServer() throws {
+            try requireOneServer(DriverProgram.all().filter(\.isOptional))
+        }
+
+        private func requireOneServer(_ sources: [DriverProgram]) throws {
+            try #require(!sources.isEmpty)
             let folder = try Lab.makeFolder("drivers")
             defer { try? FileManager.default.removeItem(atPath: folder) }
-            let builds = try DriverProgram.buildAll(in: folder)
-            defer { for build in builds { build.run.end() } }
+            let programs = try sources.map { try $0.built(in: folder) }
             try LabTests.withCluster("driver-matrix", settings: LabCluster.patientProxied) { cluster in
                 let leader = try cluster.leader()
                 let followers = try cluster.followers()
                 let administrator = try leader.administrator()
                 try administrator.query("CREATE USER driver@'%' IDENTIFIED BY 'driver'")
                 try administrator.query("GRANT ALL PRIVILEGES ON `drivers\\_%`.* TO driver@'%'")
-                let programs = try builds.flatMap { try $0.programs() }
-
-                func compare(_ program: DriverProgram, _ index: Int, changes: [String]) throws -> Comparison {
-                    try Comparison(program, "\(folder)/\(index)", leader: leader, proxy: followers[0], changes: changes)
-                }
                 let changes = ["switchover", "kill"]
                 var all: [Comparison] = []
                 defer { for comparison in all { comparison.end() } }
                 for (index, program) in programs.enumerated() {
                     // More at once would only wait for processors, some of them longer than their connections live.
                     try Lab.eventually("a driver's program is ready", every: .milliseconds(100)) {
-                        all.count { !$0.hasReached("ready for switchover") } < 5
+                        all.count { !$0.hasReached("ready for switchover") } < 3
                     }
-                    all.append(try compare(program, index, changes: changes))
+                    all.append(
+                        try Comparison(
+                            program, "\(folder)/\(index)", leader: leader, proxy: followers[0], changes: changes))
                 }
                 wait(for: all, until: "ready for switchover")
-                for (index, comparison) in all.enumerated() where !comparison.differences.isEmpty {
-                    // Some items depend on time, and a process of a busy machine may stand still: once more, alone.
-                    let again = try compare(comparison.program, all.count + index, changes: [])
-                    defer { again.end() }
-                    wait(for: [again])
-                    let differences = again.differences.prefix(20).joined(separator: "\n")
+                for comparison in all {
+                    let differences = comparison.differences.prefix(20).joined(separator: "\n")
                     #expect(differences.isEmpty, "\(comparison.program.name)\n\(differences)")
                 }
 

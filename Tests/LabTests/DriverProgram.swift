@@ -4,68 +4,48 @@ import LabSupport
 
 /// A program in `Clients/drivers` with one of its variants. The README there says how its first lines are read.
 struct DriverProgram {
-    let name: String
-    let command: String
-    let environment: [String: String]
+    let file: String
+    let variant: String
+    private let header: [String: String]
+    private(set) var environment: [String: String]
+
+    var name: String { variant.isEmpty ? file : "\(file) \(variant)" }
+    var command: String { header["run", default: "false"] }
+    /// Whether its driver comes from conda-forge, which not every machine can use.
+    var isOptional: Bool { name == "connector_c.c newer" }
 
     private static let folder = URL(fileURLWithPath: #filePath).deletingLastPathComponent().path + "/Clients/drivers/"
 
-    /// Begins to build all programs in `folder`, each file in a process of its own.
-    static func buildAll(in folder: String) throws -> [Build] {
-        try FileManager.default.contentsOfDirectory(atPath: Self.folder).sorted().compactMap { file in
-            let header = try String(contentsOfFile: Self.folder + file, encoding: .utf8).split(separator: "\n").prefix(
-                10
-            )
-            .map { $0.drop { "/# ".contains($0) } }
-            func line(_ key: String) -> String? {
-                header.first { $0.hasPrefix(key + ": ") }.map { String($0.dropFirst(key.count + 2)) }
+    static func all() throws -> [DriverProgram] {
+        try FileManager.default.contentsOfDirectory(atPath: folder).sorted().flatMap { file -> [DriverProgram] in
+            var header: [String: String] = [:]
+            for line in try String(contentsOfFile: folder + file, encoding: .utf8).split(separator: "\n").prefix(10) {
+                let text = line.drop { "/# ".contains($0) }
+                guard let match = text.wholeMatch(of: /(variants|needs|build|run): (.*)/) else { continue }
+                header[String(match.1)] = String(match.2)
             }
-            guard let command = line("run") else { return nil }
-            let build = folder + "/" + file
-            try FileManager.default.createDirectory(atPath: build, withIntermediateDirectories: true)
-            let environment = [
-                "FILE": Self.folder + file, "BUILD": build, "STATEMENTS": Self.folder + "statements.sql",
-            ]
-            let script = """
-                for VARIANT in \(line("variants") ?? "''"); do
-                    export VARIANT
-                    if ! { \(line("needs") ?? "true"); } >/dev/null 2>&1; then echo "missing:$VARIANT"
-                    elif { \(line("build") ?? "true"); }; then echo "built:$VARIANT"
-                    else echo "broken:$VARIANT"; fi
-                done
-                """
-            let run = try DriverRun(script, environment: environment, output: build + "/build.log")
-            return Build(file: file, command: command, environment: environment, run: run)
+            guard header["run"] != nil else { return [] }
+            return header["variants", default: ""].components(separatedBy: " ").map { variant in
+                let environment = ["FILE": folder + file, "STATEMENTS": folder + "statements.sql", "VARIANT": variant]
+                return DriverProgram(file: file, variant: variant, header: header, environment: environment)
+            }
         }
     }
 
-    /// The programs of one file.
-    struct Build {
-        let file: String
-        fileprivate let command: String
-        fileprivate let environment: [String: String]
-        let run: DriverRun
-
-        /// Those whose driver is installed; the others are named.
-        func programs() throws -> [DriverProgram] {
-            try Lab.eventually("\(file) is built") { !run.isRunning }
-            return try run.lines.compactMap { line in
-                let parts = line.split(separator: ":", maxSplits: 1, omittingEmptySubsequences: false)
-                guard parts.count == 2 else { return nil }
-                let variant = String(parts[1])
-                let name = variant.isEmpty ? file : "\(file) \(variant)"
-                switch parts[0] {
-                case "built":
-                    return DriverProgram(
-                        name: name, command: command, environment: environment.merging(["VARIANT": variant]) { $1 })
-                case "missing":
-                    print("passed over: \(name), not installed")
-                    return nil
-                case "broken": throw LabError("\(name) cannot be built: \(run.lines.joined(separator: "\n"))")
-                default: return nil
-                }
-            }
+    var isInstalled: Bool {
+        get throws {
+            try Lab.run("bash", ["-c", header["needs", default: "true"]], environment: environment, expecting: nil)
+                .status == 0
         }
+    }
+
+    /// Builds the program below `parent`, and returns it ready to run. The variants of a file share a folder.
+    func built(in parent: String) throws -> DriverProgram {
+        var program = self
+        program.environment["BUILD"] = "\(parent)/\(file)"
+        try FileManager.default.createDirectory(atPath: "\(parent)/\(file)", withIntermediateDirectories: true)
+        try Lab.run("bash", ["-c", header["build", default: "true"]], environment: program.environment)
+        return program
     }
 }
 

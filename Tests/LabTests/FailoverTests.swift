@@ -166,17 +166,6 @@ extension LabTests {
             }
         }
 
-        @Test func aSwitchoverByRequestMovesTheLeader() throws {
-            try LabTests.withCluster("switchover") { cluster in
-                let target = try #require(cluster.followers().last)
-                try cluster.switchOver(to: target)
-                #expect(try cluster.waitUntilWritable() === target)
-                try cluster.waitUntilComplete()
-                let refused = try target.http("POST", "/cluster/switchover", body: "{\"to\": \"nobody\"}")
-                #expect(refused.status == 404)
-            }
-        }
-
         /// Nobody could write until the followers have applied it.
         @Test func noSwitchoverBehindALongTransaction() throws {
             try LabTests.withCluster("long-transaction") { cluster in
@@ -239,5 +228,16 @@ extension LabTests {
             let object = try JSONSerialization.jsonObject(with: answer.body) as? [String: Any]
             return object?["warnings"] as? [String] ?? []
         }
+    }
+}
+
+extension LabTests.SharedClusterTests {
+    @Test func aSwitchoverByRequestMovesTheLeader() throws {
+        let target = try #require(cluster.followers().last)
+        try cluster.switchOver(to: target)
+        #expect(try cluster.waitUntilWritable() === target)
+        try cluster.waitUntilComplete()
+        let refused = try target.http("POST", "/cluster/switchover", body: "{\"to\": \"nobody\"}")
+        #expect(refused.status == 404)
     }
 }

@@ -17,7 +17,7 @@ struct LabTests {
             if nodes > 0 { try cluster.start(nodes) }
             try body(cluster)
         } catch {
-            for node in cluster.nodes { print("--- \(node.id)\n\(cluster.tail(node, lines: 30))") }
+            cluster.printLogs()
             throw error
         }
     }

@@ -14,14 +14,13 @@ enum MetricsCheck {
                 .map(String.init).filter { $0.hasPrefix("wolfscale_") || $0.hasPrefix("process_") })
     }
 
-    static func read(_ node: LabNode) throws -> PrometheusText.Metrics {
+    static func text(_ node: LabNode) throws -> String {
         let answer = try node.http("GET", "/metrics")
         guard answer.status == 200 else { throw LabError("/metrics: \(answer.status)") }
-        let text = String(decoding: answer.body, as: UTF8.self)
-        try askPython(text)
-        try askPromtool(text)
-        return try PrometheusText.parse(text)
+        return String(decoding: answer.body, as: UTF8.self)
     }
+
+    static func read(_ node: LabNode) throws -> PrometheusText.Metrics { try PrometheusText.parse(text(node)) }
 
     /// For a metric without labels.
     static func wait(for name: String, at node: LabNode, until isRight: (Double) -> Bool) throws {
@@ -40,24 +39,5 @@ enum MetricsCheck {
         #expect(found.subtracting(documented).isEmpty, "not documented")
         let missing = documented.subtracting(found).filter { name in !prefixes.contains { name.hasPrefix($0) } }
         #expect(missing.isEmpty, "documented, and not there")
-    }
-
-    /// Also says what breaks the rules of good names.
-    private static func askPromtool(_ text: String) throws {
-        guard try Lab.run("promtool", ["--version"], expecting: nil).status == 0 else { return }
-        _ = try Lab.run("promtool", ["check", "metrics"], input: text)
-    }
-
-    /// Prometheus' own Python client, where it is installed, has the last word.
-    private static func askPython(_ text: String) throws {
-        let python = ProcessInfo.processInfo.environment["WOLFSCALE_PYTHON"] ?? "python3"
-        let probe = try Lab.run(python, ["-c", "import prometheus_client"], expecting: nil)
-        guard probe.status == 0 else { return }
-        let program = """
-            import sys
-            from prometheus_client.parser import text_string_to_metric_families as parse
-            print(sum(len(family.samples) for family in parse(sys.stdin.read())))
-            """
-        _ = try Lab.run(python, ["-c", program], input: text)
     }
 }

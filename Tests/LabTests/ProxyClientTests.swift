@@ -4,103 +4,108 @@ import MariaDBClient
 import Testing
 
 extension LabTests {
-    /// MariaDB's own programs and two frameworks, through the proxy of a follower. `DriverMatrixTests` has the drivers. What is not installed
-    /// is passed over, with a message; `scripts/test.sh` installs all of it.
+    /// Client programs and frameworks through the proxy. `DriverMatrixTests` has the drivers.
     @Suite struct ProxyClientTests {
-        @Test func programsAndFrameworksWork() throws {
-            try LabTests.withCluster("proxy-clients", settings: LabCluster.patientProxied) { cluster in
+        @Test(.needs(.python("sqlalchemy, pymysql, django, MySQLdb"))) func frameworksWork() throws {
+            try LabTests.withCluster("frameworks", nodes: 2, settings: LabCluster.patientProxied) { cluster in
                 let follower = try #require(cluster.followers().first)
-                try programs(follower)
-                try requireNoTraceOfTheProxy(follower.proxyClient())
-                // In gbk, the second byte of this character is no backslash.
-                let session = try follower.proxyClient()
-                for statement in ["SET NAMES utf8mb4", "SET character_set_client = gbk"] {
-                    try session.query(statement)
-                }
-                try session.query(bytes: Array("SELECT '".utf8) + [0xBF, 0x5C] + Array("', @x := 7 -- '".utf8))
-                #expect(try session.query("SELECT @x").scalar == "7")
-                #expect(try session.query("SELECT COLLATION('a')").scalar?.hasPrefix("utf8mb4") == true)
-                for (imports, script) in [
-                    ("sqlalchemy, pymysql", "sqlalchemy_orm.py"), ("django, MySQLdb", "django_orm.py"),
-                ] { try framework(follower, imports, script) }
+                for script in ["sqlalchemy_orm.py", "django_orm.py"] { try framework(follower, script) }
                 try cluster.requireEqual()
             }
         }
 
-        /// From 11.4 on, the client checks the certificate by the password, unless it calls 127.0.0.1.
-        @Test func eachKindOfPasswordVouchesForTheCertificate() throws {
-            try LabTests.withCluster("passwords", nodes: 0, settings: LabCluster.patientProxied) { cluster in
-                let node = try cluster.addNode(host: "127.0.0.2")
-                try cluster.start(1)
-                let server = try node.administrator()
-                for plugin in ["ed25519", "parsec"] {
-                    do throws(SQLError) { try server.query("INSTALL SONAME 'auth_\(plugin)'") } catch {
-                        guard plugin == "parsec", error.errno == 1126 else { throw error }
-                        return print("passed over: this MariaDB has no parsec")
-                    }
-                    try server.query("CREATE USER \(plugin) IDENTIFIED VIA \(plugin) USING PASSWORD('secret')")
-                    let login = ["-h\(node.host)", "-P\(node.proxyPort)", "-u\(plugin)", "-psecret", "--ssl"]
-                    #expect(
-                        try Lab.run("mariadb", ["--no-defaults"] + login + ["-e", "status"]).output.contains(
-                            "Cipher in use"))
-                    guard plugin == "ed25519" else { continue }
-                    try Lab.run("mariadb", ["--no-defaults"] + login + ["-pwrong", "-e", "DO 1"], expecting: 1)
-                    try Lab.eventually("the wrong password is in the history") {
-                        String(decoding: try node.http("GET", "/events").body, as: UTF8.self)
-                            .contains("the proxy refused a login")
-                    }
+        @Test func anEd25519PasswordVouchesForTheCertificate() throws {
+            try withVerifiedLogin(plugin: "ed25519") { node, login in
+                try Lab.run("mariadb", login + ["-pwrong", "-e", "DO 1"], expecting: 1)
+                try Lab.eventually("the wrong password is in the history") {
+                    String(decoding: try node.http("GET", "/events").body, as: UTF8.self)
+                        .contains("the proxy refused a login")
                 }
             }
         }
 
-        private func requireNoTraceOfTheProxy(_ session: SQLSession) throws {
-            #expect(try session.query("SHOW WARNINGS").rows.isEmpty)
-            // The same value a second time takes back what came in between.
-            let charset = "character_set_connection = utf8mb4"
-            for setting in [charset, "collation_connection = latin1_bin", charset] {
-                try session.query("SET \(setting)")
-                try session.query("SELECT 1")
-            }
-            #expect(try session.query("SELECT 'a' = 'A'").scalar == "1")
-            for setting in ["max_join_size = 2", "sql_big_selects = 1", "max_join_size = 2"] {
-                try session.query("SET \(setting)")
-                try session.query("SELECT 1")
-            }
-            #expect(throws: SQLError.self) { try session.query("SELECT SUM(seq) FROM seq_1_to_100") }
+        @Test(.needs(.parsec)) func aParsecPasswordVouchesForTheCertificate() throws {
+            try withVerifiedLogin(plugin: "parsec") { _, _ in }
         }
 
-        private func programs(_ follower: LabNode) throws {
-            let login = ["-h127.0.0.1", "-P\(follower.proxyPort)", "-u\(LabNode.user)", "-p\(LabNode.password)"]
-            let output = try Lab.run(
-                "mariadb", ["--no-defaults", "-N"] + login + [LabNode.schema],
-                input: """
-                    CREATE TABLE c (id INT AUTO_INCREMENT PRIMARY KEY, s VARCHAR(40), b LONGBLOB);
-                    INSERT INTO c (s, b) VALUES ('é', REPEAT('x', 2000000));
-                    SELECT s, LENGTH(b) FROM c;
-                    START TRANSACTION; INSERT INTO c (s) VALUES ('gone'); ROLLBACK;
-                    SELECT COUNT(*) FROM c;
-                    """
-            ).output
-            #expect(output == "é\t2000000\n1\n")
-            let dump = try Lab.run(
-                "mariadb-dump", ["--no-defaults", "--single-transaction", "--routines"] + login + [LabNode.schema]
-            ).output
-            #expect(dump.contains("INSERT INTO `c`") && dump.contains("-- Dump completed"))
+        /// Logs in with TLS, then passes the client's options to `body`. From 11.4 on, the client verifies the certificate by the
+        /// password, unless it connects to 127.0.0.1.
+        private func withVerifiedLogin(plugin: String, _ body: (LabNode, [String]) throws -> Void) throws {
+            try LabTests.withCluster("passwords", nodes: 0, settings: LabCluster.patientProxied) { cluster in
+                let node = try cluster.addNode(host: "127.0.0.2")
+                try cluster.start(1)
+                let server = try node.administrator()
+                try server.query("INSTALL SONAME 'auth_\(plugin)'")
+                try server.query("CREATE USER \(plugin) IDENTIFIED VIA \(plugin) USING PASSWORD('secret')")
+                let login = [
+                    "--no-defaults", "-h\(node.host)", "-P\(node.proxyPort)", "-u\(plugin)", "-psecret", "--ssl",
+                ]
+                #expect(try Lab.run("mariadb", login + ["-e", "status"]).output.contains("Cipher in use"))
+                try body(node, login)
+            }
         }
 
         /// Runs a program in `Clients`, which prints "fine".
-        private func framework(_ follower: LabNode, _ imports: String, _ script: String) throws {
-            let python = ProcessInfo.processInfo.environment["WOLFSCALE_PYTHON"] ?? "python3"
-            guard try Lab.run(python, ["-c", "import \(imports)"], expecting: nil).status == 0 else {
-                return print("passed over: \(script), not installed")
-            }
+        private func framework(_ follower: LabNode, _ script: String) throws {
             let environment = [
                 "PORT": "\(follower.proxyPort)", "DB_USER": LabNode.user, "DB_PASSWORD": LabNode.password,
                 "DB_NAME": LabNode.schema,
             ]
             let path = URL(fileURLWithPath: #filePath).deletingLastPathComponent().path + "/Clients/" + script
-            let result = try Lab.run(python, [path], environment: environment, expecting: nil)
+            let result = try Lab.run(Lab.python, [path], environment: environment, expecting: nil)
             #expect(result.status == 0 && result.output.hasSuffix("fine"), "\(script): \(result.output.suffix(2_000))")
         }
+    }
+}
+
+extension LabTests.SharedClusterTests {
+    @Test func clientProgramsWorkThroughAFollowersProxy() throws {
+        let follower = try #require(cluster.followers().first)
+        try programs(follower)
+        try requireNoTraceOfTheProxy(follower.proxyClient())
+        // In gbk, the second byte of this character is no backslash.
+        let session = try follower.proxyClient()
+        for statement in ["SET NAMES utf8mb4", "SET character_set_client = gbk"] {
+            try session.query(statement)
+        }
+        try session.query(bytes: Array("SELECT '".utf8) + [0xBF, 0x5C] + Array("', @x := 7 -- '".utf8))
+        #expect(try session.query("SELECT @x").scalar == "7")
+        #expect(try session.query("SELECT COLLATION('a')").scalar?.hasPrefix("utf8mb4") == true)
+        try cluster.requireEqual()
+    }
+
+    private func requireNoTraceOfTheProxy(_ session: SQLSession) throws {
+        #expect(try session.query("SHOW WARNINGS").rows.isEmpty)
+        // The same value a second time takes back what came in between.
+        let charset = "character_set_connection = utf8mb4"
+        for setting in [charset, "collation_connection = latin1_bin", charset] {
+            try session.query("SET \(setting)")
+            try session.query("SELECT 1")
+        }
+        #expect(try session.query("SELECT 'a' = 'A'").scalar == "1")
+        for setting in ["max_join_size = 2", "sql_big_selects = 1", "max_join_size = 2"] {
+            try session.query("SET \(setting)")
+            try session.query("SELECT 1")
+        }
+        #expect(throws: SQLError.self) { try session.query("SELECT SUM(seq) FROM seq_1_to_100") }
+    }
+
+    private func programs(_ follower: LabNode) throws {
+        let login = ["-h127.0.0.1", "-P\(follower.proxyPort)", "-u\(LabNode.user)", "-p\(LabNode.password)"]
+        let output = try Lab.run(
+            "mariadb", ["--no-defaults", "-N"] + login + [LabNode.schema],
+            input: """
+                CREATE TABLE c (id INT AUTO_INCREMENT PRIMARY KEY, s VARCHAR(40), b LONGBLOB);
+                INSERT INTO c (s, b) VALUES ('é', REPEAT('x', 2000000));
+                SELECT s, LENGTH(b) FROM c;
+                START TRANSACTION; INSERT INTO c (s) VALUES ('gone'); ROLLBACK;
+                SELECT COUNT(*) FROM c;
+                """
+        ).output
+        #expect(output == "é\t2000000\n1\n")
+        let dump = try Lab.run(
+            "mariadb-dump", ["--no-defaults", "--single-transaction", "--routines"] + login + [LabNode.schema]
+        ).output
+        #expect(dump.contains("INSERT INTO `c`") && dump.contains("-- Dump completed"))
     }
 }

@@ -87,35 +87,6 @@ extension LabTests {
             }
         }
 
-        @Test func accountsAreTheDatabasesOwn() throws {
-            try LabTests.withCluster("proxy-accounts", nodes: 2, settings: LabCluster.patientProxied) { cluster in
-                let follower = try #require(cluster.followers().first)
-                let administrator = try cluster.leader().administrator()
-                try administrator.query("CREATE USER far@'10.0.0.1' IDENTIFIED BY 'x'")
-                try administrator.query("CREATE USER near@'127.0.0.%' IDENTIFIED BY 'y'")
-                func login(_ user: String, _ password: String, tls: SQLConfiguration.TLS? = nil) throws {
-                    try SQLSession(
-                        SQLConfiguration(
-                            address: .tcp(host: "127.0.0.1", port: follower.proxyPort), user: user, password: password,
-                            tls: tls, connectTimeout: .seconds(60))
-                    ).close()
-                }
-                // At once: the follower's proxy waits until its own database knows the account.
-                try login("near", "y")
-                #expect(throws: SQLError.self) { try login("far", "x") }
-                #expect(throws: SQLError.self) { try login("root", "") }
-                #expect(throws: SQLError.self) { try login(NSUserName(), "") }
-                // MariaDB's clients of 11.4 and later refuse a server without TLS.
-                try login("near", "y", tls: SQLConfiguration.TLS(verifiesServer: false))
-                try administrator.query("ALTER USER near@'127.0.0.%' IDENTIFIED BY 'z'")
-                // A new password holds at once: a refusal is checked against the database.
-                try Lab.eventually("the new password") {
-                    try login("near", "z")
-                    return true
-                }
-            }
-        }
-
         @Test func faultsThroughTheProxiesLoseAndInventNothing() throws {
             try LabTests.withCluster("proxy-faults", settings: LabCluster.proxied) { cluster in
                 try Workload.prepare(cluster)
@@ -135,6 +106,35 @@ extension LabTests {
                 #expect(verdict.isClean, "\(verdict)")
                 #expect(verdict.reads > 0)
             }
+        }
+    }
+}
+
+extension LabTests.SharedClusterTests {
+    @Test func accountsAreTheDatabasesOwn() throws {
+        let follower = try #require(cluster.followers().first)
+        let administrator = try cluster.leader().administrator()
+        try administrator.query("CREATE USER far@'10.0.0.1' IDENTIFIED BY 'x'")
+        try administrator.query("CREATE USER near@'127.0.0.%' IDENTIFIED BY 'y'")
+        func login(_ user: String, _ password: String, tls: SQLConfiguration.TLS? = nil) throws {
+            try SQLSession(
+                SQLConfiguration(
+                    address: .tcp(host: "127.0.0.1", port: follower.proxyPort), user: user, password: password,
+                    tls: tls, connectTimeout: .seconds(60))
+            ).close()
+        }
+        // At once: the follower's proxy waits until its own database knows the account.
+        try login("near", "y")
+        #expect(throws: SQLError.self) { try login("far", "x") }
+        #expect(throws: SQLError.self) { try login("root", "") }
+        #expect(throws: SQLError.self) { try login(NSUserName(), "") }
+        // MariaDB's clients of 11.4 and later refuse a server without TLS.
+        try login("near", "y", tls: SQLConfiguration.TLS(verifiesServer: false))
+        try administrator.query("ALTER USER near@'127.0.0.%' IDENTIFIED BY 'z'")
+        // A new password holds at once: a refusal is checked against the database.
+        try Lab.eventually("the new password") {
+            try login("near", "z")
+            return true
         }
     }
 }

@@ -16,6 +16,8 @@ extension LabTests {
             #expect(ready.contains("READY=1"))
             // Units ordered after it find an API that answers.
             #expect(try node.http("GET", "/status").status == 200)
+            // A server that inherited the socket would have sent its own state by now.
+            try cluster.waitUntilWritable()
             node.signalAgent(SIGTERM)
             let stopping = try Lab.eventually("STOPPING=1") { try listener.next() }
             #expect(stopping.contains("STOPPING=1"))
@@ -31,7 +33,9 @@ extension LabTests {
             try FileManager.default.createDirectory(atPath: shared, withIntermediateDirectories: true)
             try "a neighbour's".write(toFile: table, atomically: true, encoding: .utf8)
             let node = try cluster.addNode()
-            try node.start(.bootstrap, environment: ["TMPDIR": shared])
+            // This PATH has the real `mariadb-install-db`.
+            let path = try #require(ProcessInfo.processInfo.environment["PATH"])
+            try node.start(.bootstrap, environment: ["TMPDIR": shared, "PATH": path])
             _ = try cluster.waitUntilWritable()
             #expect(FileManager.default.fileExists(atPath: table))
         }

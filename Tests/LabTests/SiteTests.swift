@@ -67,7 +67,7 @@ extension LabTests {
             }
         }
 
-        @Test(.enabled(if: PacketWAN.obstacle == nil)) func theLogCrossesOnceAndAWitnessLetsTheOtherSiteTakeOver()
+        @Test(.needs(.emulatedWAN)) func theLogCrossesOnceAndAWitnessLetsTheOtherSiteTakeOver()
             throws
         {
             let wan = try PacketWAN(.ideal, sites: 3)
@@ -77,16 +77,15 @@ extension LabTests {
                 let witness = cluster.nodes[6]
                 try lab.waitUntilTakesOverByItself("west")
                 try cluster.leader().client().query("CREATE TABLE noise (bytes BLOB)")
-                // A feeder that waits too long for a processor is replaced, which costs bytes.
-                try Lab.eventually("4 MB leave east twice: for west, and for the witness") {
-                    let (before, leader) = (wan.counters(from: .home).bytes, try cluster.leader())
-                    try leader.client().query("INSERT INTO noise SELECT RANDOM_BYTES(1000) FROM seq_1_to_4000")
-                    let last = try leader.status().log.committedLsn
-                    try Lab.eventually("all have them") {
-                        try cluster.nodes.allSatisfy { try $0.status().log.durableLsn >= last }
-                    }
-                    return wan.counters(from: .home).bytes - before < 10_000_000
+                let (before, leader) = (wan.counters(from: .home).bytes, try cluster.leader())
+                try leader.client().query("INSERT INTO noise SELECT RANDOM_BYTES(1000) FROM seq_1_to_4000")
+                let written = try leader.status().log.committedLsn
+                try Lab.eventually("all have the rows") {
+                    try cluster.nodes.allSatisfy { try $0.status().log.durableLsn >= written }
                 }
+                // 4 MB leave east twice, for west and for the witness. Without a feeder it would be four times. The limit leaves
+                // room for one change of the feeder, which a busy machine can cause.
+                #expect(wan.counters(from: .home).bytes - before < 14_000_000)
 
                 // Only the witness hears of the last write.
                 wan.isolate(2, .both)

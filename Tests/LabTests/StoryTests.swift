@@ -30,7 +30,7 @@ extension LabTests {
             }
         }
 
-        @Test(.enabled(if: geteuid() == 0, "mounting a small tmpfs needs root"))
+        @Test(.needs(.mounts))
         func aFullDiskAndADirectWriteAreNamedAsTheCauses() throws {
             let disk = try Lab.makeFolder("story-disk")
             try Lab.run("mount", ["-t", "tmpfs", "-o", "size=900m", "none", disk])

@@ -8,7 +8,7 @@ extension LabTests {
     /// Clusters whose members talk TLS.
     @Suite struct TLSTests {
         /// Three hosts with addresses of their own: one makes the CA, one joins with a token, one with files brought by hand.
-        @Test(.enabled(if: LabNetwork.isAvailable, "network namespaces need root and nft"))
+        @Test(.needs(.namespaces))
         func aClusterOverANetworkWithCertificates() throws {
             let network = try LabNetwork(hosts: 3)
             defer { network.remove() }

@@ -7,7 +7,7 @@ import Testing
 extension LabTests {
     /// Databases that nobody but their own host can reach.
     @Suite struct TunnelTests {
-        @Test(.enabled(if: LabNetwork.isAvailable, "network namespaces need root and nft"))
+        @Test(.needs(.namespaces))
         func aFollowersClientReachesALeaderWhoseDatabaseListensOnLoopback() throws {
             let network = try LabNetwork(hosts: 3)
             defer { network.remove() }

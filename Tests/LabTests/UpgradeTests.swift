@@ -68,10 +68,8 @@ extension LabTests {
         }
 
         /// `WOLFSCALE_LAB_PREVIOUS` is the program of an earlier release.
-        @Test func agentsOfAnEarlierReleaseAreReplacedWhileWritesGoOn() throws {
-            guard let previous = ProcessInfo.processInfo.environment["WOLFSCALE_LAB_PREVIOUS"] else {
-                return print("skipped: WOLFSCALE_LAB_PREVIOUS names no earlier release")
-            }
+        @Test(.needs(.previousRelease)) func agentsOfAnEarlierReleaseAreReplacedWhileWritesGoOn() throws {
+            let previous = try #require(ProcessInfo.processInfo.environment["WOLFSCALE_LAB_PREVIOUS"])
             try LabTests.withCluster("upgrade-agents", nodes: 0, settings: LabCluster.patientProxied) { cluster in
                 let store = cluster.folder + "/store"
                 try FileManager.default.createDirectory(atPath: store, withIntermediateDirectories: true)

@@ -26,6 +26,12 @@ public enum FreePort {
         throw LabError("no \(count) free ports in a row between \(range.lowerBound) and \(range.upperBound)")
     }
 
+    /// The first three numbers of a private /24 network that no other test has. It is derived from a claimed port.
+    public static func takeSubnet() throws -> String {
+        let port = try take()
+        return "10.\(128 + port >> 8).\(port & 255)"
+    }
+
     private static func claim(_ port: Int) -> Bool {
         mine.withLock { mine in !mine.contains(port) && isFree(port) && lock(port) && mine.insert(port).inserted }
     }

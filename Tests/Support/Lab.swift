@@ -20,13 +20,26 @@ public enum Lab {
         return FileManager.default.currentDirectoryPath + "/.build/debug/wolfscale"
     }
 
-    /// A new folder of our own, which `WOLFSCALE_LAB_DIR` can put elsewhere than `/tmp`.
+    /// The Python that has the clients' packages.
+    public static let python = ProcessInfo.processInfo.environment["WOLFSCALE_PYTHON"] ?? "python3"
+
+    /// Where servers keep their files: `WOLFSCALE_LAB_DIR`, which `scripts/test.sh` puts on a tmpfs, or `/tmp`.
+    static let directory = ProcessInfo.processInfo.environment["WOLFSCALE_LAB_DIR"] ?? "/tmp"
+
+    /// A `PATH` in which `mariadb-install-db` copies a prepared data directory.
+    static let pathWithTemplates =
+        URL(fileURLWithPath: #filePath).deletingLastPathComponent().path + "/bin:"
+        + (ProcessInfo.processInfo.environment["PATH"] ?? "/usr/sbin:/usr/bin")
+
+    /// Creates a private folder. Its name is short, because the path of a socket is limited to 107 bytes.
     public static func makeFolder(_ name: String) throws -> String {
-        let parent = ProcessInfo.processInfo.environment["WOLFSCALE_LAB_DIR"] ?? "/tmp"
-        let path = "\(parent)/wolfscale-\(name)-\(getpid())-\(UInt32.random(in: 0 ... .max))"
-        try FileManager.default.createDirectory(
-            atPath: path, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
-        return path
+        var path = Array("\(directory)/wolfscale-\(name)-XXXXXX".utf8CString)
+        guard
+            let made = path.withUnsafeMutableBufferPointer({
+                $0.baseAddress.flatMap(mkdtemp).map { String(cString: $0) }
+            })
+        else { throw LabError("cannot create a folder in \(directory): \(String(cString: strerror(errno)))") }
+        return made
     }
 
     /// The folder with a host's MariaDB programs, for clusters of several releases: `WOLFSCALE_LAB_PROGRAMS` holds `HOST=FOLDER,…`.
@@ -74,7 +87,8 @@ public enum Lab {
         defer { try? FileManager.default.removeItem(atPath: temporary) }
         try run(
             "mariadb-install-db",
-            ["--no-defaults", "--datadir=\(directory)", "--tmpdir=\(temporary)", "--skip-test-db"] + options)
+            ["--no-defaults", "--datadir=\(directory)", "--tmpdir=\(temporary)", "--skip-test-db"] + options,
+            environment: ["PATH": pathWithTemplates])
     }
 
     /// Runs a program to its end.

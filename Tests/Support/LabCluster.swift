@@ -233,6 +233,9 @@ public final class LabCluster: @unchecked Sendable {
         return String(decoding: data, as: UTF8.self).split(separator: "\n").suffix(lines).joined(separator: "\n")
     }
 
+    /// Prints the end of each agent's log.
+    public func printLogs() { for node in nodes { print("--- \(node.id)\n\(tail(node, lines: 30))") } }
+
     /// Kills what still runs and removes the folder, unless `keep`.
     public func remove(keep: Bool = false) {
         for node in nodes {

@@ -4,16 +4,16 @@ import Glibc
 /// Hosts as network namespaces on a bridge of their own, so that a cluster can be partitioned, one way or both. Needs root.
 public final class LabNetwork: HostNetwork, @unchecked Sendable {
     private let tag: String
-    private let subnet: Int
+    private let subnet: String
     private var namespaces: [String] = []
 
     public static var isAvailable: Bool { geteuid() == 0 && FileManager.default.fileExists(atPath: "/usr/sbin/nft") }
 
     public init(hosts: Int) throws {
-        tag = "ws\(getpid() % 100_000)"
-        subnet = Int(getpid()) % 250
+        tag = "ws\(getpid())"
+        subnet = try FreePort.takeSubnet()
         try ip("link add \(bridge) type bridge")
-        try ip("addr add 10.213.\(subnet).254/24 dev \(bridge)")
+        try ip("addr add \(subnet).254/24 dev \(bridge)")
         try ip("link set \(bridge) up")
         for host in 1...hosts {
             let name = "\(tag)n\(host)"
@@ -29,7 +29,7 @@ public final class LabNetwork: HostNetwork, @unchecked Sendable {
 
     private var bridge: String { tag + "br" }
     /// Hosts are counted from 1.
-    public func address(_ host: Int) -> String { "10.213.\(subnet).\(host)" }
+    public func address(_ host: Int) -> String { "\(subnet).\(host)" }
     public func prefix(_ host: Int) -> [String] { ["/usr/sbin/ip", "netns", "exec", namespaces[host - 1]] }
 
     /// Cuts a host off from the other hosts; clients outside still reach it.

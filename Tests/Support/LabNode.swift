@@ -122,10 +122,8 @@ public final class LabNode: @unchecked Sendable {
 
     public func start(_ start: Start, environment: [String: String] = [:]) throws {
         let command = prefix + [agent] + start.arguments + ["--config", configuration]
-        var more = environment
-        if let programs {
-            more["PATH"] = programs + ":" + (ProcessInfo.processInfo.environment["PATH"] ?? "/usr/sbin:/usr/bin")
-        }
+        let path = (programs.map { $0 + ":" } ?? "") + Lab.pathWithTemplates
+        let more = ["PATH": path].merging(environment) { $1 }
         let process = try Child(command, environment: more, output: .file(log))
         lock.withLock { agentProcess = process }
     }
@@ -252,6 +250,11 @@ public struct LabStatus: Decodable, Sendable {
         public var gtid: String?
         public var writable: Bool
     }
+    public struct Backup: Decodable, Sendable {
+        public var lastCopy: String?
+        public var loggedThroughLsn: UInt64?
+    }
+    public var backup: Backup?
     public var node: Node
     public var raft: Raft
     public var log: Log

@@ -1,6 +1,5 @@
 import Foundation
 import Glibc
-import Synchronization
 
 /// A test server, or a tool it needs, did not do what the test asked of it.
 public struct MariaDBServerError: Error, CustomStringConvertible {
@@ -49,8 +48,7 @@ extension MariaDBServer {
     /// the task is cancelled.
     @discardableResult
     public static func run(_ command: [String], input: String = "") async throws -> String {
-        let folder = "\(temporaryRoot)/run-\(UUID().uuidString)"
-        try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
+        let folder = try Lab.makeFolder("run")
         defer { removeIfPresent(folder) }
         try input.write(toFile: "\(folder)/in", atomically: false, encoding: .utf8)
         let process = try Child(
@@ -82,44 +80,6 @@ extension MariaDBServer {
             return "\(folder)/\(program)"
         }
         throw MariaDBServerError("\(program) is not installed")
-    }
-
-    /// Where all of it lies; WOLFSCALE_TEST_DIR moves it.
-    static let temporaryRoot: String =
-        ProcessInfo.processInfo.environment["WOLFSCALE_TEST_DIR"] ?? "/tmp/wolfscale-tests-\(getuid())"
-
-    private static let template = Mutex<Task<String, any Error>?>(nil)
-
-    /// A data directory, installed once a machine and copied for every server.
-    static func dataDirectoryTemplate() async throws -> String {
-        let task = template.withLock { task in
-            if let task { return task }
-            let made = Task { try await installTemplate() }
-            task = made
-            return made
-        }
-        return try await task.value
-    }
-
-    private static func installTemplate() async throws -> String {
-        let version = try await run(["mariadbd", "--no-defaults", "--version"])
-        let name = version.split(separator: " ").first { $0.contains("MariaDB") } ?? "unknown"
-        let target = "\(temporaryRoot)/template-\(name)"
-        if FileManager.default.fileExists(atPath: target) { return target }
-        let draft = "\(target).\(UUID().uuidString)"
-        try FileManager.default.createDirectory(atPath: draft + ".tmp", withIntermediateDirectories: true)
-        defer { removeIfPresent(draft + ".tmp") }
-        try await run([
-            "mariadb-install-db", "--no-defaults", "--user=root", "--datadir=\(draft)", "--tmpdir=\(draft).tmp",
-            "--skip-test-db",
-            "--auth-root-authentication-method=normal", "--innodb-log-file-size=64M", "--skip-name-resolve",
-        ])
-        // Another process may have been quicker: one of the two renames wins, and either is good.
-        guard rename(draft, target) == 0 || FileManager.default.fileExists(atPath: target) else {
-            throw MariaDBServerError("cannot rename \(draft): errno \(errno)")
-        }
-        removeIfPresent(draft)
-        return target
     }
 
     /// Whether something listens on the Unix socket.

@@ -39,12 +39,14 @@ public final class MariaDBServer: Sendable {
     /// Installs a data directory, starts the server on it and waits until it takes connections.
     /// `root` logs in over the socket without a password.
     public static func start(id: UInt32, options: [String] = clusterOptions) async throws -> MariaDBServer {
-        let template = try await dataDirectoryTemplate()
-        let directory = "\(temporaryRoot)/server-\(id)-\(UUID().uuidString.prefix(8))"
-        try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
+        let directory = try Lab.makeFolder("server-\(id)")
         let server = MariaDBServer(id: id, directory: directory, port: try FreePort.take())
         do {
-            try await run(["cp", "-a", template, server.dataDirectory])
+            try await run([
+                "env", "PATH=\(Lab.pathWithTemplates)", "mariadb-install-db", "--no-defaults", "--user=root",
+                "--datadir=\(server.dataDirectory)", "--skip-test-db", "--auth-root-authentication-method=normal",
+                "--innodb-log-file-size=64M", "--skip-name-resolve",
+            ])
             try await server.launch(options: options)
         } catch {
             await server.remove()

@@ -182,12 +182,9 @@ extension LabTests {
         }
 
         /// The learner's disk runs full, and has room again.
-        @Test func aFullDiskStopsTheLearnerAndNothingElse() throws {
+        @Test(.needs(.mounts)) func aFullDiskStopsTheLearnerAndNothingElse() throws {
             let folder = try Lab.makeFolder("small-disk")
-            guard (try? Lab.run("mount", ["-t", "tmpfs", "-o", "size=700m", "none", folder])) != nil else {
-                print("skipped: a small disk needs the right to mount one")
-                return
-            }
+            try Lab.run("mount", ["-t", "tmpfs", "-o", "size=700m", "none", folder])
             defer {
                 _ = try? Lab.run("umount", ["-l", folder])
                 _ = try? FileManager.default.removeItem(atPath: folder)

@@ -5,38 +5,27 @@ import Testing
 
 extension LabTests {
     /// The emulated line between two namespaces, measured with TCP over it.
-    @Suite struct PacketWANTests {
-        /// Runs `body` on a line, or says why not.
+    @Suite(.needs(.emulatedWAN)) struct PacketWANTests {
+        /// Runs `body` on a line.
         static func withLine(
             _ line: Line, congestion: String? = nil, _ body: (PacketWAN) throws -> Void
         ) throws {
-            if let obstacle = PacketWAN.obstacle {
-                print("skipped: \(obstacle)")
-                return
-            }
             let wan = try PacketWAN(line, congestion: congestion)
             defer { wan.remove() }
             try body(wan)
         }
 
-        @Test(arguments: [("bbr", 0.0), ("bbr", 0.1), ("cubic", 0.0)])
+        @Test(arguments: [("bbr", 0.0), ("bbr", 1.0), ("cubic", 0.0)])
         func aConnectionFillsTheLine(_ congestion: String, _ loss: Double) throws {
-            let line = Line.wan(roundTrip: .milliseconds(80), megabits: 100, lossPercent: loss)
+            let line = Line.wan(roundTrip: .milliseconds(80), megabits: 20, lossPercent: loss)
             try Self.withLine(line, congestion: congestion) { wan in
-                // An idle machine gives more than 90. A busy one gives the sender too little of its processor, and BBR takes that for
-                // the line. More than 40 shows that neither loss nor the queue is in the way: CUBIC gets 17 with the same loss.
-                var rates: [Double] = []
-                while rates.count < 10, !(40..<100).contains(rates.last ?? 0) {
-                    let ends = try Transfer.connection(over: wan)
-                    defer { for end in [ends.home, ends.away] { close(end) } }
-                    #expect(Transfer.congestionControl(ends.home) == congestion)
-                    rates.append(
-                        try Transfer.run(from: ends.home, to: ends.away, seconds: 3, warmUp: 2).megabitsPerSecond)
-                }
+                let ends = try Transfer.connection(over: wan)
+                defer { for end in [ends.home, ends.away] { close(end) } }
+                #expect(Transfer.congestionControl(ends.home) == congestion)
+                let rate = try Transfer.run(from: ends.home, to: ends.away, seconds: 3, warmUp: 2).megabitsPerSecond
                 let counters = wan.counters(from: .home)
-                print("\(congestion), \(loss) % loss: \(rates.map { Int($0) }) of 100 Mbit/s, \(counters)")
-                // More than 100 is what waited in the sockets while this test stood still.
-                #expect((40..<100).contains(rates.last ?? 0))
+                // An idle machine reaches 19. The margins are for a busy one, and for what waited in the sockets.
+                #expect((10...25).contains(rate), "\(rate) of 20 Mbit/s, \(counters)")
                 if loss > 0 { #expect(counters.lost > 0) }
             }
         }

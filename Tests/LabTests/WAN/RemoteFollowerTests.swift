@@ -7,22 +7,18 @@ import Testing
 
 extension LabTests {
     /// Three voters at home and a learner behind an emulated line.
-    @Suite struct RemoteFollowerTests {
+    @Suite(.needs(.emulatedWAN)) struct RemoteFollowerTests {
         struct Site {
             let wan: PacketWAN
             let cluster: LabCluster
             let learner: LabNode
         }
 
-        /// Runs `body` on a started cluster, or says why not.
+        /// Runs `body` on a started cluster.
         static func withSite(
             _ line: Line, elections: [String: [String]] = LabCluster.patientElections,
             settings: [String: [String]] = [:], voters: Int = 3, _ body: (Site) throws -> Void
         ) throws {
-            if let obstacle = PacketWAN.obstacle {
-                print("skipped: \(obstacle)")
-                return
-            }
             let wan = try PacketWAN(line)
             defer { wan.remove() }
             try LabTests.withCluster(

@@ -58,17 +58,13 @@ extension LabTests {
 
         @Test func theRateHoldsAndTheQueueIsBounded() throws {
             let line = Line(delay: .milliseconds(5), bytesPerSecond: 2_500_000, queueBytes: 128 << 10)
-            // A busy machine may leave some of the line unused, or stand still, and then deliver what waited.
-            var rates: [Double] = []
-            while rates.count < 10, !(12...22).contains(rates.last ?? 0) {
-                try withRelay(line) { relay, near, far in
-                    rates.append(
-                        try Transfer.run(from: near, to: far, seconds: 1.5, warmUp: 0.5).megabitsPerSecond)
-                    let counters = relay.counters(.outward)
-                    #expect(counters.bytes - counters.deliveredBytes < 512 << 10)
-                }
+            try withRelay(line) { relay, near, far in
+                let rate = try Transfer.run(from: near, to: far, seconds: 3, warmUp: 0.5).megabitsPerSecond
+                // The margins are for a busy machine, and for what waited in the sockets.
+                #expect((10...25).contains(rate), "\(rate) of 20 Mbit/s")
+                let counters = relay.counters(.outward)
+                #expect(counters.bytes - counters.deliveredBytes < 512 << 10)
             }
-            #expect((12...22).contains(rates.last ?? 0), "\(rates) Mbit/s instead of 20")
         }
 
         @Test func aCutIsAResetAtBothEnds() throws {

@@ -20,17 +20,21 @@ public final class BridgeLab: @unchecked Sendable {
     /// - Parameters:
     ///   - settings: for the agents' configuration, section → lines.
     ///   - timeouts: of the clusters' group communication.
+    ///   - peerPorts: of the two agents; free ones if nil.
+    ///   - program: that the two agents run.
     public init(
         name: String, nodes: Int = 3, witness wantsWitness: Bool = false, settings: [String: [String]] = [:],
-        serverOptions: [String] = [], timeouts: String = GaleraCluster.quick, wan line: Line? = nil
+        serverOptions: [String] = [], timeouts: String = GaleraCluster.quick, wan line: Line? = nil,
+        peerPorts: (a: Int, b: Int)? = nil, program: String = Lab.agent
     ) throws {
         folder = try Lab.makeFolder(name)
         a = try GaleraCluster(
             name: "a", number: 1, folder: folder, nodes: nodes, options: serverOptions, timeouts: timeouts)
         b = try GaleraCluster(
             name: "b", number: 2, folder: folder, nodes: nodes, options: serverOptions, timeouts: timeouts)
-        agentA = try LabNode(id: "agent-a", folder: folder + "/agent-a")
-        agentB = try LabNode(id: "agent-b", folder: folder + "/agent-b")
+        agentA = try LabNode(id: "agent-a", folder: folder + "/agent-a", peerPort: peerPorts?.a)
+        agentB = try LabNode(id: "agent-b", folder: folder + "/agent-b", peerPort: peerPorts?.b)
+        (agentA.agent, agentB.agent) = (program, program)
         witness = wantsWitness ? try LabNode(id: "witness", folder: folder + "/witness") : nil
         if let line {
             for agent in [agentA, agentB] {

@@ -29,7 +29,7 @@ public final class GaleraNode: Sendable {
     let groupPort: Int
     private let process = Mutex<GuardedProcess?>(nil)
 
-    var data: String { folder + "/data" }
+    public var data: String { folder + "/data" }
     var socket: String { folder + "/s.sock" }
     private var pidFile: String { folder + "/process" }
     public var log: String { folder + "/err" }

@@ -48,7 +48,7 @@ public final class PacketWAN: HostNetwork {
         precondition((2...Self.sitesMax).contains(sites), "\(sites) sites; there can be 2 to \(Self.sitesMax)")
         NetworkNamespace.sweep(prefix: Self.namePrefix)
         let number = Self.nextNumber()
-        subnet = "10.\(Int.random(in: 128...254)).\(Int.random(in: 0...255))"
+        subnet = try FreePort.takeSubnet()
         var made: [NetworkNamespace] = []
         var tuns: [Int32] = []
         do {
