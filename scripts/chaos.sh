@@ -8,6 +8,8 @@
 set -euo pipefail
 # shellcheck source=scripts/lib/setup.sh
 . "$(dirname "$0")/lib/setup.sh"
+# shellcheck source=scripts/lib/test-tools.sh
+. "$root/scripts/lib/test-tools.sh"
 
 arguments=()
 wants_build=yes
@@ -29,20 +31,20 @@ while [ $# -gt 0 ]; do
     shift
 done
 if [ $wants_build = yes ]; then
-    { need_build_packages; need_server_packages; need_packages iproute2 nftables mariadb-backup galera-4 socat; build --product wolfscale; build --product wolfscale-lab; } >&2
+    { need_build_packages; need_server_packages; need_packages iproute2 nftables; build --product wolfscale; build --product wolfscale-lab; } >&2
 fi
 bin=$(bin_path)
 export WOLFSCALE_BINARY=$bin/wolfscale
-if [ -z "$series" ]; then exec "$bin/wolfscale-lab" "$what" "${arguments[@]}"; fi
+if [ -z "$series" ]; then exec "$(lab_program)" "$what" "${arguments[@]}"; fi
 # shellcheck source=scripts/lib/tree.sh
 . "$root/scripts/lib/tree.sh"
 need_tree "$series"
 if [ "${run[0]}" = --mariadb ]; then
-    in_tree "$bin/wolfscale-lab" "$what" "${arguments[@]}"
+    in_tree "$(lab_program)" "$what" "${arguments[@]}"
 else
     need_tree_programs
     p=$tree_programs
     # One of three hosts is left as it is, and one of two sites.
     export WOLFSCALE_LAB_PROGRAMS="node-1=$p,node-2=$p,b1=$p,b2=$p,b3=$p"
-    with_tree "$bin/wolfscale-lab" "$what" "${arguments[@]}"
+    with_tree "$(lab_program)" "$what" "${arguments[@]}"
 fi

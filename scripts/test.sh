@@ -1,93 +1,236 @@
 #!/usr/bin/env bash
-# Installs what is missing, builds, and runs every test, those with real MariaDB servers included.
-#   scripts/test.sh [FILTER]                    only the tests whose names match
-#   scripts/test.sh --mariadb 11.8 [FILTER]     those with clusters, on the servers of that release
+# Installs what is missing, builds, and runs tests. CONTRIBUTING.md describes the tiers.
+#   scripts/test.sh                             lint, all module tests, short simulations, and the main tests with real servers
+#   scripts/test.sh --all                       the same, and then everything else
+#   scripts/test.sh --slow                      only what --all adds
+#   scripts/test.sh [--release] FILTER          the tests whose names match; --release tests the optimised agent
+#   scripts/test.sh --mariadb 11.8 [FILTER]     the tests with clusters, on the servers of that release
 set -euo pipefail
 # shellcheck source=scripts/lib/setup.sh
 . "$(dirname "$0")/lib/setup.sh"
-# shellcheck source=scripts/lib/tests.sh
-. "$(dirname "$0")/lib/tests.sh"
 cd "$root"
+. scripts/lib/tests.sh
+. scripts/lib/test-tools.sh
+. scripts/lib/tree.sh
 
-series=
-if [ "${1:-}" = --mariadb ]; then
-    series=${2:?--mariadb needs a release, as 11.8}
-    shift 2
-fi
-need_build_packages
-need_server_packages
-need_packages mariadb-backup galera-4 socat sysbench iproute2 nftables shellcheck openssl faketime
-need_client_drivers
-need_nginx || say "nginx could not be fetched; its test is passed over"
+usage() { sed -n '3,7s/^# *//p' scripts/test.sh; }
+tiers=(quick) filter='' series='' release=no
+while [ $# -gt 0 ]; do
+    case "$1" in
+    --all) tiers=(quick slow) ;;
+    --slow) tiers=(slow) ;;
+    --release) release=yes ;;
+    --mariadb) shift; series=${1:?--mariadb needs a release, as 11.8} ;;
+    -h | --help) usage; exit ;;
+    -*) die "unknown option $1; use one of these:"$'\n'"$(usage)" ;;
+    *) [ -z "$filter" ] || die "give one filter; \"$filter|$1\" selects both"; filter=$1 ;;
+    esac
+    shift
+done
 
-say "style"
-swift format lint --strict --recursive --parallel Package.swift Sources Tests
-scripts/structure.py
-shellcheck -x scripts/*.sh scripts/lib/*.sh topologies/*/*.sh
-if need_promtool; then promtool test rules dashboards/alerts.test.yml; else say "skipped: the alerts; no promtool"; fi
-if [ -z "$series" ] && [ $# = 0 ]; then
-    # Before the release build, so that in a fresh clone it makes its own, as it does for a newcomer.
-    say "the quickstart"
-    WOLFSCALE_BINARY='' scripts/quickstart.sh
-fi
-build --build-tests || die "the build failed"
-WOLFSCALE_BINARY="$(bin_path)/wolfscale"
-export WOLFSCALE_BINARY
+test_program=("$quick_build/wolfscalePackageTests.xctest" --testing-library swift-testing)
+export WOLFSCALE_BINARY=$quick_build/wolfscale WOLFSCALE_LAB_BINARY=$quick_build/wolfscale-lab
+seed=${WOLFSCALE_CHAOS_SEED:-20261123}
+quick=$(without_comments Tests/quick-tests.txt | paste -sd'|')
+quick="[./]($quick)[/(]"
+# These measure time or traffic, or run many programs of their own, so nothing runs beside them.
+exclusive='/(DriverMatrixTests/|PacketWANTests/|TCPRelayTests/|theLogCrossesOnce)'
+# The latest commit in Tests/Fixtures. The rolling upgrade starts from it.
+previous_release=653148e
+upgrade=agentsOfAnEarlierReleaseAreReplacedWhileWritesGoOn
 
-if [ -n "$series" ]; then
-    # shellcheck source=scripts/lib/tree.sh
-    . scripts/lib/tree.sh
-    need_tree "$series"
-    say "tests with clusters of MariaDB $series"
-    in_tree env -C "$root" "$(bin_path)/wolfscalePackageTests.xctest" --testing-library swift-testing --no-parallel \
-        --filter "${1:-LabTests}"
-    [ $# = 0 ] || exit 0
+install_packages() {
+    need_swift
+    need_packages "${build_packages[@]}" "${server_packages[@]}" openssl python3 shellcheck xz-utils
+}
+
+# Benchmarks are in the test bundle for their access to internals. `scripts/bench.sh` runs them.
+build_tests() {
+    build_quickly --build-tests
+    "${test_program[@]}" --list-tests | grep -v 'Benchmarks/' | sort -u >"$logs/tests"
+    local name
+    while read -r name; do
+        grep -qE "^LabTests.*[./]${name}[/(]" "$logs/tests" || die "Tests/quick-tests.txt names $name, and there is no such test"
+    done < <(without_comments Tests/quick-tests.txt)
+}
+
+lab_tests() { grep '^LabTests\.' "$logs/tests"; }
+
+# Starts a job for each test on standard input. Tests that share a cluster are one job.
+run_lab_tests() {
+    local name names
+    names=$(cat)
+    for name in $names; do
+        [[ $name != */SharedClusterTests/* ]] || continue
+        test_job "$(sed -E 's/^(LabTests[./])+//; s/\(.*//' <<<"$name")" --filter "${name//[()]/.}"
+    done
+    names=$(grep /SharedClusterTests/ <<<"$names" | tr '()' . | paste -sd'|') || return 0
+    test_job SharedClusterTests --filter "$names"
+}
+
+# The quick tier
+
+lint() {
+    job "swift format" swift format lint --strict --recursive --parallel Package.swift Sources Tests
+    job "module structure" scripts/structure.py
+    job shellcheck shellcheck -x .ci/run scripts/*.sh scripts/{lib,quickstart}/*.sh topologies/*/*.sh Tests/Support/bin/* \
+        Tests/Scripts/*.sh
+}
+
+module_tests() {
+    local module
+    while read -r module; do
+        test_job "$module" --filter "^$module\\." --skip 'Benchmarks/'
+    done < <(cut -d. -f1 "$logs/tests" | grep -vx LabTests | sort -ru)
+    job "the test runner" Tests/Scripts/runner-test.sh
+}
+
+quick_server_tests() { run_lab_tests < <(lab_tests | grep -E "$quick"); }
+
+quick_tier() {
+    stage lint lint
+    stage "module tests and short simulations" module_tests
+    stage "real servers: bridge, cluster, remote follower, backups, stored formats" quick_server_tests
+}
+
+# The slow tier
+
+build_previous_release() {
+    if [ -n "${WOLFSCALE_LAB_PREVIOUS:-}" ]; then return; fi
+    if has_git_history; then
+        build_commit $previous_release
+        export WOLFSCALE_LAB_PREVIOUS=$root/.build/releases/$previous_release/wolfscale
+    else
+        record skipped $upgrade "needs the git history"
+        sed -i "/$upgrade/d" "$logs/tests"
+    fi
+}
+
+build_release_agent() {
+    build --product wolfscale
+    export WOLFSCALE_BINARY=$root/.build/release/wolfscale
+}
+
+# Builds leave a core idle for much of their time, so other work runs beside them.
+prepare_slow_tests() {
+    { need_slow_test_tools; need_minio || true; } &
+    local installation=$!
+    build_previous_release
+    wait $installation
+    # This time it only sets the variables.
+    need_slow_test_tools
+}
+
+release_build_and_fuzzers() {
+    local files
+    # The quick tier runs a tenth of the rounds of these.
+    files=$(grep -rlE 'Fuzz\.(rounds|seeds)' Tests/*Tests | sed 's|.*/|/|' | paste -sd'|')
+    WOLFSCALE_FUZZ=full job_seconds_max=1800 test_job "fuzzers at full length" --no-parallel --filter "$files"
+    build_release_agent
+    build --product Simulator
+}
+
+long_simulations() {
+    job "50 seeds of each simulation" scripts/simulate.sh --no-build --seed 1 --seeds 50
+    job "the simulator detects injected bugs" scripts/simulate.sh --no-build --sabotage
+}
+
+exclusive_tests() { jobs_max=1 run_lab_tests < <(lab_tests | grep -E "$exclusive"); }
+
+chaos() { job "$1" "${@:2}" --no-build --seed "$seed"; } # name, command…
+
+# root_job NAME COMMAND…: a job that creates network namespaces.
+root_job() {
+    if [ "$(id -u)" = 0 ] && [ -e /dev/net/tun ]; then job "$@"; else record skipped "$1" "needs root and /dev/net/tun"; fi
+}
+
+faults() {
+    # On the disk, so that kills also hit servers that are waiting for a sync.
+    root_job "faults under load" env -u WOLFSCALE_LAB_DIR scripts/chaos.sh --no-build --seed "$seed" --faults 17
+    chaos "faults and administrators' mistakes" scripts/chaos.sh --acts --faults 16
+    chaos "faults of a bridge" scripts/chaos.sh bridge --faults 5 --only sourceKilled,targetFrozen,agentAKilled,linkHangs,donor
+    chaos "faults during DDL" scripts/chaos.sh --definitions --switchovers --rest 100000 --faults 8
+    root_job "faults of WAN links" scripts/chaos.sh --no-build --seed "$seed" --wan --faults 5
+    if need_minio; then
+        chaos "faults during backups" scripts/chaos.sh backup --faults 4
+    else
+        record skipped "faults during backups" "needs MinIO, which is installed with micromamba"
+    fi
+}
+
+examples() {
+    root_job "the bridge's README, command by command" topologies/galera-bridge/follow-readme.sh
+    job "topology two-sites" topologies/two-sites/run-local.sh --no-build
+    job "topology galera-bridge" topologies/galera-bridge/run-local.sh --demo --no-build
+    job "topology standard-ha" topologies/standard-ha/run-local.sh --demo --no-build
+    root_job "topology remote-follower" topologies/remote-follower/run-local.sh --demo --no-build
+    job "alert rules" promtool test rules dashboards/alerts.test.yml
+}
+
+# One stage, the longest jobs first, so that no slot stays empty until the end.
+remaining_server_tests() {
+    faults
+    run_lab_tests < <(lab_tests | grep -vE "$quick|$exclusive")
+    examples
+}
+
+slow_tier() {
+    # Before there is a release build, so that it finds its own way to the quick one, as it does for a newcomer.
+    stage quickstart job quickstart env WOLFSCALE_BINARY= scripts/quickstart.sh
+    stage "build the previous release; install drivers and tools" prepare_slow_tests
+    stage "release build; fuzzers at full length" release_build_and_fuzzers
+    stage "long simulations" long_simulations
+    stage "real servers: drivers and emulated links" exclusive_tests
+    stage "real servers: faults, all other tests, topologies" remaining_server_tests
+}
+
+# Selected tests
+
+# Keeps only the matching tests in the list, and provides what they need.
+select_tests() {
+    grep -P -- "$1" "$logs/tests" >"$logs/selected" || die "no test matches \"$1\"; \`swift test list\` prints all names"
+    mv "$logs/selected" "$logs/tests"
+    if lab_tests | grep -vE "$quick" >/dev/null; then stage "install drivers and tools" need_slow_test_tools; fi
+    if grep -q $upgrade "$logs/tests"; then stage "build the previous release" build_previous_release; fi
+    if [ $release = yes ]; then stage "release build" build_release_agent; fi
+}
+
+selected_tests() {
+    if grep -qv '^LabTests\.' "$logs/tests"; then
+        test_job "module tests" --filter "$filter" --skip '^LabTests\.' --skip 'Benchmarks/'
+    fi
+    run_lab_tests < <(lab_tests | grep -vE "$exclusive")
+    exclusive_tests
+}
+
+tests_in_tree() {
+    test_program=(scripts/lib/in-tree.sh "$tree" chroot "$tree" env -C "$root" "${test_program[@]}")
+    selected_tests
+}
+
+mixed_releases() {
+    local sites
     need_tree_programs
-    say "an upgrade from this machine's MariaDB to $series"
-    WOLFSCALE_LAB_NEXT=$tree_programs with_tree env -C "$root" "$(bin_path)/wolfscalePackageTests.xctest" \
-        --testing-library swift-testing --no-parallel --filter UpgradeTests
-    for sites in ab b; do topologies/galera-bridge/follow-readme.sh "$series" $sites; done
-    scripts/chaos.sh --no-build --mariadb "$series" --faults 30
-    exit
-fi
-if [ $# -gt 0 ]; then
-    say "tests whose names match $1"
-    tests --no-parallel --filter "$1"
-    exit
-fi
-# By themselves: they keep every core busy, and other tests wait for clocks.
-say "simulations"
-tests --filter SimulationTests
-say "tests of the modules"
-tests --skip LabTests --skip SimulationTests
-say "tests with clusters of real servers"
-# Its programs would wait for processors, some of them longer than their connections live.
-WOLFSCALE_TESTS_AT_ONCE=1 run_cluster_tests DriverMatrixTests
-run_cluster_tests . DriverMatrixTests
-say "faults under load"
-"$root/scripts/chaos.sh" --no-build --faults 17 --seed "${WOLFSCALE_CHAOS_SEED:-20261123}"
-say "faults while accounts, routines and tables are defined"
-"$root/scripts/chaos.sh" --no-build --definitions --switchovers --rest 100000 --faults 8 \
-    --seed "${WOLFSCALE_CHAOS_SEED:-20261123}"
-say "faults, and what administrators do"
-"$root/scripts/chaos.sh" --no-build --acts --faults 16 --seed "${WOLFSCALE_CHAOS_SEED:-20261123}"
-if need_minio; then
-    say "faults while backups go to MinIO"
-    "$root/scripts/chaos.sh" backup --no-build --faults 4 --seed "${WOLFSCALE_CHAOS_SEED:-20261123}"
+    start_job tests "an upgrade to MariaDB $series" env WOLFSCALE_LAB_NEXT="$tree_programs" scripts/lib/in-tree.sh "$tree" \
+        "$quick_build/wolfscalePackageTests.xctest" --testing-library swift-testing --filter UpgradeTests
+    for sites in ab b; do
+        job "the bridge's README, $series at sites $sites" topologies/galera-bridge/follow-readme.sh "$series" $sites
+    done
+    job "faults under load" scripts/chaos.sh --no-build --mariadb "$series" --faults 30
+}
+
+begin_run
+stage "install packages" install_packages
+stage build build_tests
+if [ -n "$series" ]; then
+    stage "install MariaDB $series" need_tree "$series"
+    [ -n "$filter" ] || release=yes
+    select_tests "${filter:-^LabTests\\.}"
+    stage "tests on MariaDB $series" tests_in_tree
+    [ -n "$filter" ] || stage "mixed releases" mixed_releases
+elif [ -n "$filter" ]; then
+    select_tests "$filter"
+    stage "selected tests" selected_tests
 else
-    say "skipped: backups to MinIO; installing it needs micromamba"
-fi
-say "the topologies"
-"$root/topologies/standard-ha/run-local.sh" --demo --no-build
-"$root/topologies/two-sites/run-local.sh" --no-build
-"$root/topologies/galera-bridge/run-local.sh" --demo --no-build
-if [ "$(id -u)" = 0 ]; then "$root/topologies/galera-bridge/follow-readme.sh"; fi
-say "faults of a bridge between two Galera clusters under load"
-"$root/scripts/chaos.sh" bridge --no-build --faults 5 --seed "${WOLFSCALE_CHAOS_SEED:-20261123}" \
-    --only sourceKilled,targetFrozen,agentAKilled,linkHangs,donor
-if [ "$(id -u)" = 0 ] && [ -e /dev/net/tun ]; then
-    "$root/topologies/remote-follower/run-local.sh" --demo --no-build
-    "$root/scripts/chaos.sh" --no-build --wan --faults 5 --seed "${WOLFSCALE_CHAOS_SEED:-20261123}"
-else
-    say "skipped: the remote follower's topology and faults of lines; emulated lines need root and /dev/net/tun"
+    for tier in "${tiers[@]}"; do "${tier}_tier"; done
 fi

@@ -1,46 +1,162 @@
-# Shared by the scripts: runs the tests of a finished build.
+# The test runner: times stages, runs jobs in parallel, and counts every test as passed, failed or skipped.
 # shellcheck shell=bash
+: "${root:?}"
 
-# Not by `swift test`, which holds back the last lines of tests that stand still.
-tests() { "$(bin_path)/wolfscalePackageTests.xctest" --testing-library swift-testing "$@"; }
+# Each job is one process in a session of its own, with its own folder for servers. Its output is kept in $logs.
+logs=$root/.build/test-logs
+# Jobs mostly wait for servers and timeouts, so more of them run than there are cores.
+jobs_max=${WOLFSCALE_TESTS_AT_ONCE:-$(($(nproc) < 4 ? 4 : 6))}
+job_seconds_max=600
+running=()
+job_count=0
 
-# Runs one test in a process of its own and prints all that it said at once. One that stands still is ended after ten minutes, with the
-# stacks of its threads and a list of what runs.
-run_cluster_test() {
-    local name=$1 status=0 said
-    said=$(mktemp)
-    # A session of its own, by which its servers are found if it could not end them.
-    # shellcheck disable=SC2016  # the shell of that session expands it
-    SWIFT_BACKTRACE=enable=yes,threads=all,color=no setsid --wait bash -c 'echo $$ >"$0"; exec "$@"' "$said.session" \
-        timeout --signal=ABRT --kill-after=120 600 \
-        "$bin/wolfscalePackageTests.xctest" --testing-library swift-testing --filter "${name//[()]/.}" \
-        >"$said" 2>&1 </dev/null || status=$?
-    if [ $status = 124 ] || [ $status = 137 ]; then
-        echo "$name did not end; what runs:"
-        ps -eo pid,ppid,etime,stat,wchan:20,args --forest | cut -c1-200
-    fi >>"$said"
-    pkill -KILL --session "$(cat "$said.session")" || true
-    grep -q 'Test run with 0 tests' "$said" && status=1
-    # Once more at the end of the run, where people look.
-    [ $status = 0 ] || printf '%s\n' "$name (exit $status)" "$(grep -m 5 -A 8 -E '✘|Fatal|\*\*\*' "$said" | cut -c1-400)" >>"$failed"
-    { flock 9; grep -vE 'Test run|Testing Library Version|Target Platform|Suite .* (started|passed)' "$said"; } 9>>"$failed.lock"
-    rm "$said" "$said.session"
+duration() { printf '%d:%02d' $(($1 / 60)) $(($1 % 60)); } # seconds
+
+# Starts a run. From here on, the script prints a summary and cleans up however it ends.
+begin_run() {
+    mkdir -p "$logs"
+    find "$logs" -mindepth 1 -maxdepth 1 -mtime +1 -exec rm -rf {} +
+    logs=$(mktemp -d "$logs/$(date +%F-%H%M).XXX")
+    : >"$logs/results"
+    scratch=$(mktemp -d "${WOLFSCALE_LAB_DIR:-/tmp}/wolfscale.XXXX")
+    chmod 755 "$scratch"
+    trap end_run EXIT
+    trap 'exit 130' INT TERM
+    # Not /dev/shm: there InnoDB treats its redo log as persistent memory, and a kill loses less than it does on a disk.
+    if [ -z "${WOLFSCALE_LAB_DIR:-}${WOLFSCALE_LAB_KEEP:-}" ] &&
+        [ "$(awk '/^MemAvailable/ { print int($2 / 1048576) }' /proc/meminfo)" -ge $((3 * jobs_max)) ] &&
+        mount -t tmpfs -o size=75%,mode=755 wolfscale-tests "$scratch" 2>/dev/null; then return; fi
+    echo "Test servers use the disk. A tmpfs needs root and $((3 * jobs_max)) GB of free memory."
 }
 
-# Runs those whose names match the first expression and not the second, two at a time: mostly they wait for servers and clocks.
-run_cluster_tests() {
-    local bin failed
-    bin=$(bin_path)
-    failed=$(mktemp)
-    export bin failed
-    export -f run_cluster_test
-    tests --list-tests 2>/dev/null |
-        sed -n 's/^LabTests\.//p' | grep -E "$1" | grep -vE "${2:-^$}" |
-        xargs -d '\n' -P "${WOLFSCALE_TESTS_AT_ONCE:-2}" -I{} bash -c "run_cluster_test '{}'"
-    if [ -s "$failed" ]; then
-        say "failed:"
-        cat "$failed"
-        return 1
+end_run() {
+    local status=$? session
+    trap - EXIT
+    set +e
+    for session in "$logs"/*.session; do [ ! -e "$session" ] || pkill -KILL --session "$(cat "$session")"; done
+    pkill -KILL -f "$scratch/"
+    wait
+    ! mountpoint -q "$scratch" || umount --lazy "$scratch"
+    if [ -n "${WOLFSCALE_LAB_KEEP:-}" ]; then echo "kept $scratch"; else rm -rf "$scratch"; fi
+    [ $status = 0 ] || record failed "the stage \"${current_stage:-start}\"" "stopped with status $status"
+    summarize
+    exit $?
+}
+
+# stage TITLE COMMAND…: runs the command, waits for the jobs that it started, and prints the duration.
+stage() {
+    local begun=$SECONDS
+    current_stage=$1
+    shift
+    say "$current_stage"
+    "$@"
+    wait_for_jobs 0
+    printf '%8s  %s\n' "$(duration $((SECONDS - begun)))" "$current_stage" | tee -a "$logs/stages"
+}
+
+# Results
+
+record() { printf '%s\t%s\t%s\n' "$1" "$2" "${3:-}" >>"$logs/results"; } # passed|failed|skipped, name, reason
+count() { grep -c "^$1" "$logs/results" || true; }
+without_comments() { grep -vE '^\s*(#|$)' "$@"; }
+
+# Prints the failures and the skips, and fails if the run did. In CI, a skip fails unless its reason is on the list.
+summarize() {
+    local outcome name reason
+    if [ -n "${CI:-}" ]; then
+        without_comments "$root/Tests/allowed-skips.txt" | awk -F'\t' -v OFS='\t' '
+            NR == FNR { allowed[$0]; next }
+            $1 == "skipped" && !($3 in allowed) { $1 = "failed"; $3 = "skipped in CI: " $3 } 1' - "$logs/results" >"$logs/judged"
+        mv "$logs/judged" "$logs/results"
     fi
-    rm "$failed" "$failed.lock"
+    [ -s "$logs/results" ] || record failed "the run" "no test ran"
+    say "summary"
+    [ ! -e "$logs/failures" ] || cat "$logs/failures"
+    [ ! -e "$logs/stages" ] || cat "$logs/stages"
+    printf '%8s  in all; the output of each job is in %s\n' "$(duration $SECONDS)" "${logs#"$root"/}"
+    sort -r "$logs/results" | while IFS=$'\t' read -r outcome name reason; do
+        [ "$outcome" = passed ] || echo "$outcome: $name${reason:+: $reason}"
+    done
+    echo "$(count passed) passed, $(count failed) failed, $(count skipped) skipped"
+    [ "$(count failed)" = 0 ]
+}
+
+# Jobs
+
+# Waits until at most that many jobs are running.
+wait_for_jobs() {
+    local pid left
+    while [ ${#running[@]} -gt "$1" ]; do
+        wait -n "${running[@]}" 2>/dev/null || true
+        left=()
+        for pid in "${running[@]}"; do if kill -0 "$pid" 2>/dev/null; then left+=("$pid"); fi; done
+        running=("${left[@]}")
+    done
+}
+
+# job NAME COMMAND…: starts the command when a slot is free. It counts as one test.
+job() { start_job command "$@"; }
+
+# test_job NAME OPTION…: the same for the Swift tests that the options select. Each of them is counted.
+test_job() { start_job tests "$1" "${test_program[@]:?}" "${@:2}"; }
+
+start_job() {
+    wait_for_jobs $((jobs_max - 1))
+    job_count=$((job_count + 1))
+    # A job that the runner itself breaks must not go uncounted.
+    { run_job "$@" || record failed "$2" "the runner could not evaluate it"; } &
+    running+=($!)
+}
+
+run_job() { # command|tests, name, command…
+    local kind=$1 name=$2 begun=$SECONDS status=0 folder=$scratch/$job_count log
+    shift 2
+    log=$logs/$job_count-${name//[^[:alnum:].]/-}.log
+    mkdir -m 755 "$folder"
+    [ "$kind" = command ] || set -- "$@" --event-stream-version 0 --event-stream-output-path "$folder/events"
+    # A stalled job gets SIGABRT, on which a Swift program prints the stacks of its threads.
+    # shellcheck disable=SC2016  # the new session's shell expands it
+    WOLFSCALE_LAB_DIR=$folder SWIFT_BACKTRACE=enable=yes,threads=all,color=no \
+        setsid --wait bash -c 'echo $$ >"$0"; exec "$@"' "$log.session" \
+        timeout --signal=ABRT --kill-after=120 $job_seconds_max "$@" >"$log" 2>&1 </dev/null || status=$?
+    if [ $((SECONDS - begun)) -ge $job_seconds_max ]; then
+        echo "✘ $name did not end within $job_seconds_max s. These processes are running:"
+        ps -eo pid,ppid,etime,stat,wchan:20,args --forest | cut -c1-200
+    fi >>"$log"
+    # Managed servers leave the session, but their command lines name the folder.
+    pkill -KILL --session "$(cat "$log.session")" || true
+    pkill -KILL -f "$folder/" || true
+    rm "$log.session"
+
+    : >"$folder/results"
+    if [ -e "$folder/events" ]; then
+        jq -rRn -f "$root/scripts/lib/test-results.jq" "$folder/events" >"$folder/results" || return 1
+    fi
+    if [ $status != 0 ]; then
+        grep -q ^failed "$folder/results" || printf 'failed\t%s\texit status %s\n' "$name" $status >>"$folder/results"
+    elif [ "$kind" = command ]; then
+        printf 'passed\t%s\t\n' "$name" >"$folder/results"
+    elif [ ! -s "$folder/results" ]; then
+        printf 'failed\t%s\tno test ran\n' "$name" >"$folder/results"
+    fi
+    { flock 9 && report_job "$name" "$log" "$folder/results" $((SECONDS - begun)); } 9>"$logs/lock" || return 1
+    [ -n "${WOLFSCALE_LAB_KEEP:-}" ] || rm -rf "$folder" 2>/dev/null || true
+}
+
+report_job() { # name, log, results, seconds
+    local outcome=ok tests
+    cat "$3" >>"$logs/results"
+    grep -q ^passed "$3" || outcome=skipped
+    if grep -q ^failed "$3"; then
+        outcome=FAILED
+        grep -vE '^(◇|✔)' "$2" | tail -n 300 | cut -c1-1000
+        # Once more at the end of the run, where people look.
+        {
+            echo "--- $1 (${2#"$root"/})"
+            { grep -m 5 -A 8 -E '✘|Fatal|\*\*\*' "$2" || tail -n 15 "$2"; } | cut -c1-400
+        } >>"$logs/failures"
+    fi
+    tests=$(wc -l <"$3")
+    [ "$tests" = 1 ] && tests= || tests=" ($tests tests)"
+    printf '   %-7s %4d s  %s%s\n' $outcome "$4" "$1" "$tests"
 }

@@ -5,10 +5,12 @@
 set -euo pipefail
 # shellcheck source=scripts/lib/setup.sh
 . "$(dirname "$0")/../../scripts/lib/setup.sh"
+# shellcheck source=scripts/lib/demo.sh
+. "$root/scripts/lib/demo.sh"
 [ "$(id -u)" = 0 ] || die "this makes network namespaces, which needs root"
 readme=$root/topologies/galera-bridge/README.md
 need_server_packages
-need_packages galera-4 mariadb-backup socat iproute2
+need_packages iproute2
 [ -n "${WOLFSCALE_BINARY:-}" ] || { need_build_packages; build --product wolfscale; }
 
 other_sites=${2:-}
@@ -25,7 +27,7 @@ program() { if [[ $other_sites = *$1* ]]; then echo "$tree_programs/$2"; else ec
 defaults='!include /etc/mysql/mariadb.conf.d/50-server.cnf'
 [[ $(dpkg --verify mariadb-server) != *50-server.cnf* ]] || defaults=
 
-dir=$(mktemp -d /tmp/wolfscale-readme.XXXXXX)
+dir=$(mktemp -d "${WOLFSCALE_LAB_DIR:-/tmp}/wolfscale-readme.XXXXXX")
 chmod 755 "$dir"
 declare -A site
 finish() {
@@ -44,16 +46,6 @@ finish() {
     exit $status
 }
 trap finish EXIT
-
-wait_for() { # what, seconds, command…
-    local what=$1 deadline=$((SECONDS + $2))
-    shift 2
-    until "$@" >/dev/null 2>&1; do
-        [ $SECONDS -lt $deadline ] || die "$what: not in time"
-        sleep 0.3
-    done
-    echo "   $what"
-}
 
 # ── two places, with the README's names ──
 mkdir "$dir/bin"

@@ -14,9 +14,8 @@ done
 if [ $wants_build = yes ]; then
     need_build_packages
     need_server_packages
-    need_packages mariadb-backup galera-4 socat
     build --product wolfscale
     build --product wolfscale-lab
 fi
 bin=$(bin_path)
-WOLFSCALE_BINARY=$bin/wolfscale exec "$bin/wolfscale-lab" bridge-local "${arguments[@]}"
+WOLFSCALE_BINARY=$bin/wolfscale exec "$(lab_program)" bridge-local "${arguments[@]}"

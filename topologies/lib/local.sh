@@ -4,6 +4,8 @@
 
 # shellcheck source=scripts/lib/setup.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../../scripts/lib/setup.sh"
+# shellcheck source=scripts/lib/demo.sh
+. "$root/scripts/lib/demo.sh"
 
 # shellcheck disable=SC2034  # for the scripts
 demo=no
@@ -18,22 +20,11 @@ while [ $# -gt 0 ]; do
     esac
     shift
 done
-[ -n "$dir" ] || dir=$(mktemp -d /tmp/wolfscale-local.XXXXXX)
-mkdir -p "$dir"
+dir=$(work_directory local "$dir")
 
 nodes=()
 declare -A agent api sql peer host file prefix
 writer=
-
-free_port() {
-    local port
-    while :; do
-        port=$((RANDOM % 20000 + 10000))
-        # Not one that this function has given before.
-        mkdir "$dir/.port-$port" 2>/dev/null || continue
-        (exec 3<>"/dev/tcp/127.0.0.1/$port") 2>/dev/null || { echo $port; return; }
-    done
-}
 
 # node NAME FILE HOST [COMMAND…]: a node with that configuration file, its agent run by COMMAND.
 node() {
@@ -118,18 +109,6 @@ app_at() {
     shift
     MYSQL_PWD=$(cat "$dir/password") mariadb -h "${host[$name]}" -P "${sql[$name]}" -u app \
         --connect-timeout="${connect_timeout:-30}" -N app "$@"
-}
-
-wait_for() { # what, seconds, command…
-    local what=$1 deadline=$((SECONDS + $2))
-    shift 2
-    printf '   %s ' "$what"
-    until "$@" >/dev/null 2>&1; do
-        [ $SECONDS -lt $deadline ] || { echo; die "$what: not in time"; }
-        printf .
-        sleep 0.3
-    done
-    echo ' yes'
 }
 
 leader=

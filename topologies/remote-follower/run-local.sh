@@ -11,7 +11,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 begin
 
 # The line lives in a program of its own: commands in, answers out.
-coproc line_process { exec "$(bin_path)/wolfscale-lab" wan --round-trip 80 --megabits 20; }
+coproc line_process { exec "$(lab_program)" wan --round-trip 80 --megabits 20; }
 # shellcheck disable=SC2154  # bash sets it
 line_in=${line_process[1]} line_out=${line_process[0]} line_pid=$line_process_PID
 line() { echo "$*" >&"$line_in"; }

@@ -1,0 +1,70 @@
+# Installs what only the slow tests need: client drivers, a browser, other servers, and the previous release.
+# shellcheck shell=bash
+: "${root:?}"
+
+need_slow_test_tools() {
+    need_packages sysbench iproute2 nftables faketime chromium
+    need_client_drivers
+    need_unpacked nginx usr/sbin/nginx
+    need_unpacked prometheus usr/bin/promtool
+    export WOLFSCALE_NGINX=$root/.build/nginx/usr/sbin/nginx
+    PATH=$PATH:$root/.build/prometheus/usr/bin
+}
+
+# Debian's drivers, PyPI's in a virtual environment, and a newer Connector/C.
+need_client_drivers() {
+    need_packages libdbd-mysql-perl libdbd-mariadb-perl php-cli php-mysql python3-venv python3-dev gcc \
+        default-jre-headless ecj libmariadb-java golang-go golang-github-go-sql-driver-mysql-dev ruby ruby-mysql2 \
+        nodejs node-mysql
+    local environment=$root/.build/clients
+    if [ ! -e "$environment/complete" ]; then
+        say "installing Python's drivers"
+        rm -rf "$environment"
+        python3 -m venv "$environment"
+        "$environment/bin/pip" install -q --disable-pip-version-check --no-compile PyMySQL mysqlclient \
+            mysql-connector-python mariadb SQLAlchemy Django prometheus_client boto3
+        touch "$environment/complete"
+    fi
+    export WOLFSCALE_PYTHON=$environment/bin/python
+    # Debian 12 has 3.3. Releases from 3.4 on verify the server's certificate, and 3.4.2 is the strictest of them.
+    if need_conda_package connector-c mariadb-connector-c=3.4.2; then
+        export WOLFSCALE_CONNECTOR_C=$root/.build/connector-c
+    fi
+}
+
+# Unpacks a package into .build, since installing it would start a server.
+need_unpacked() { # package, a program in it
+    local folder=$root/.build/$1
+    mkdir -p "$folder"
+    [ -x "$folder/$2" ] || (cd "$folder" && apt-get download -qq "$1" 2>&1 && dpkg-deb -x "$1"_*.deb .) >"$folder.log" ||
+        die "cannot download the package $1: $(cat "$folder.log")"
+}
+
+# Installs a package of conda-forge into .build. Returns 1 on a machine without micromamba.
+need_conda_package() { # folder, package
+    [ ! -d "$root/.build/$1/conda-meta" ] || return 0
+    command -v micromamba >/dev/null || return 1
+    say "installing $2"
+    micromamba create -y -q -p "$root/.build/$1" -c conda-forge "$2" >/dev/null ||
+        { rm -rf "${root:?}/.build/$1"; die "cannot install $2 from conda-forge"; }
+}
+
+# A real object store, which Debian lacks. Returns 1 on a machine without micromamba.
+need_minio() {
+    export WOLFSCALE_MINIO=${WOLFSCALE_MINIO:-$root/.build/minio/bin/minio}
+    [ -x "$WOLFSCALE_MINIO" ] || need_conda_package minio minio-server
+}
+
+has_git_history() { [ "$(git -C "$root" rev-parse --is-shallow-repository 2>/dev/null)" = false ]; }
+
+# Builds the agent of an earlier commit, once, as .build/releases/COMMIT/wolfscale. Without optimisation: it only has to work.
+build_commit() {
+    local folder=$root/.build/releases/$1
+    [ ! -x "$folder/wolfscale" ] || return 0
+    mkdir -p "$folder/source"
+    git -C "$root" archive "$1" | tar -x -C "$folder/source"
+    env -u WOLFSCALE_WARNINGS swift build --package-path "$folder/source" --product wolfscale "${unoptimised[@]:?}" 2>&1 |
+        show_progress
+    mv "$folder/source/.build/release/wolfscale" "$folder/wolfscale"
+    rm -rf "$folder/source"
+}
