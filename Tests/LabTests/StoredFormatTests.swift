@@ -92,7 +92,8 @@ extension LabTests {
         }
 
         private func requireRows(_ count: Int, at node: LabNode) throws {
-            let found = try node.client().query("SELECT COUNT(*), MAX(id), SUM(note = MD5(id)) FROM journal").rows
+            let found = try node.client().query("SELECT COUNT(*), MAX(id), SUM(BINARY note = MD5(id)) FROM journal")
+                .rows
             #expect(found == [["\(count)", "\(count)", "\(count)"]], "\(node.id)")
         }
     }
