@@ -91,6 +91,8 @@ quick_tier() {
     stage lint lint
     stage "module tests and short simulations" module_tests
     stage "real servers: bridge, cluster, remote follower, backups, stored formats" quick_server_tests
+    grep -E "$quick" "$logs/tests" | require_results
+    grep -v '^LabTests\.' "$logs/tests" | require_results
 }
 
 # The slow tier
@@ -182,6 +184,7 @@ slow_tier() {
     stage "long simulations" long_simulations
     stage "real servers: drivers and emulated links" exclusive_tests
     stage "real servers: faults, all other tests, topologies" remaining_server_tests
+    lab_tests | grep -vE "$quick" | require_results
 }
 
 # Selected tests

@@ -36,6 +36,7 @@ expect 1 "0 passed, 1 failed, 0 skipped" '' test_job name 1 issueRecorded ''
 expect 1 "0 passed, 1 failed, 0 skipped" '' test_job name 0 testStarted ''
 expect 1 "1 passed, 1 failed, 0 skipped" '' test_job name 134 testEnded ''
 expect 1 "0 passed, 1 failed, 0 skipped" '' test_job name 0 none ''
+expect 1 "1 passed, 1 failed, 0 skipped" '' eval 'record passed a; printf "a\nb\n" | require_results'
 expect 0 "0 passed, 0 failed, 1 skipped" '' test_job name 0 testSkipped "needs a unicorn"
 expect 1 "0 passed, 1 failed, 0 skipped" true test_job name 0 testSkipped "needs a unicorn"
 expect 0 "0 passed, 0 failed, 1 skipped" true test_job name 0 testSkipped "needs the git history"

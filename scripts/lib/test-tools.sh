@@ -45,7 +45,7 @@ need_conda_package() { # folder, package
     [ ! -d "$root/.build/$1/conda-meta" ] || return 0
     command -v micromamba >/dev/null || return 1
     say "installing $2"
-    micromamba create -y -q -p "$root/.build/$1" -c conda-forge "$2" >/dev/null ||
+    micromamba create -y -q -p "$root/.build/$1" -c conda-forge "$2" >&2 ||
         { rm -rf "${root:?}/.build/$1"; die "cannot install $2 from conda-forge"; }
 }
 

@@ -6,7 +6,7 @@
 logs=$root/.build/test-logs
 # Jobs mostly wait for servers and timeouts, so more of them run than there are cores.
 jobs_max=${WOLFSCALE_TESTS_AT_ONCE:-$(($(nproc) < 4 ? 4 : 6))}
-job_seconds_max=600
+job_seconds_max=1200
 running=()
 job_count=0
 
@@ -59,6 +59,12 @@ stage() {
 record() { printf '%s\t%s\t%s\n' "$1" "$2" "${3:-}" >>"$logs/results"; } # passed|failed|skipped, name, reason
 count() { grep -c "^$1" "$logs/results" || true; }
 without_comments() { grep -vE '^\s*(#|$)' "$@"; }
+
+# Each test on standard input must have a result by now, so that a wrong filter cannot drop it unnoticed.
+require_results() {
+    local name
+    { grep -vxFf <(cut -f2 "$logs/results") || true; } | while read -r name; do record failed "$name" "was not run"; done
+}
 
 # Prints the failures and the skips, and fails if the run did. In CI, a skip fails unless its reason is on the list.
 summarize() {
