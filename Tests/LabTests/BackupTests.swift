@@ -38,8 +38,8 @@ extension LabTests {
                     }
                 }
                 try write(50)
-                try Lab.eventually("the first backup is made without being asked for") {
-                    try leader.status().backup?.lastCopy != nil
+                let first: String = try Lab.eventually("the first backup is made without being asked for") {
+                    try leader.status().backup?.lastCopy
                 }
                 moments = []
                 try write(200)
@@ -50,7 +50,9 @@ extension LabTests {
                     try leader.status().backup?.loggedThroughLsn ?? 0 >= last
                 }
                 let list = try cluster.command(leader, ["backup", "list"])
-                #expect(list.split(separator: "\n").filter { $0.contains("node-") }.count == 2, "\(list)")
+                // A follower that joins while the leader makes the first copy makes one too.
+                let copies = list.split(separator: "\n").filter { $0.contains("node-") }
+                #expect((2...3).contains(copies.count) && copies.dropLast().contains { $0.contains(first) }, "\(list)")
 
                 let seed = UInt64.random(in: 0 ... .max)
                 print("seed \(seed)")

@@ -22,6 +22,8 @@ public final class StubHTTPServer: Sendable {
         }
         guard isBound, listen(listener, 16) == 0 else { throw LabError("cannot listen on \(port): errno \(errno)") }
         Thread.detachNewThread { [listener] in
+            // Only this thread closes it. Otherwise it could accept on a reused descriptor, and answer for another server.
+            defer { close(listener) }
             while case let client = accept(listener, nil, nil), client >= 0 {
                 var request: [UInt8] = []
                 var bytes = [UInt8](repeating: 0, count: 4_096)
@@ -39,8 +41,5 @@ public final class StubHTTPServer: Sendable {
         }
     }
 
-    deinit {
-        shutdown(listener, Int32(SHUT_RDWR))
-        close(listener)
-    }
+    deinit { shutdown(listener, Int32(SHUT_RDWR)) }
 }

@@ -1,5 +1,6 @@
 import ClusterCore
 import Foundation
+import LabSupport
 import Probes
 import Testing
 
@@ -15,8 +16,8 @@ import Testing
 
         func script(_ name: String, _ text: String) throws -> String {
             let file = path + "/" + name
-            try ("#!/bin/sh\n" + text).write(toFile: file, atomically: true, encoding: .utf8)
-            try FileManager.default.setAttributes([.posixPermissions: 0o755], ofItemAtPath: file)
+            // Another process writes it. A test that forks while we have it open would make running it fail with ETXTBSY.
+            try Lab.run("install", ["-m", "755", "/dev/stdin", file], input: "#!/bin/sh\n" + text)
             return file
         }
     }
