@@ -80,12 +80,13 @@ public final class MariaDBServer: Sendable {
                 "--tmpdir=\(directory)",
                 "--pid-file=\(pidFile)", "--log-error=\(errorLog)",
             ]
-        Self.removeIfPresent(socket)
+        for file in [socket, pidFile] { Self.removeIfPresent(file) }
         let process = try GuardedProcess(command)
         running.withLock { $0 = process }
         try await Self.eventually("server \(id) takes connections (see \(errorLog))") {
             if !process.isRunning { throw MariaDBServerError("server \(id) did not start:\n\(logTail())") }
-            return Self.accepts(socket: socket)
+            // The server listens before it writes its pid file.
+            return Self.accepts(socket: socket) && pidFromFile() != nil
         }
     }
 
