@@ -148,6 +148,29 @@ extension LabTests {
             }
         }
 
+        /// `mariadb-check --all-databases` keeps logging statements while the agent repairs the follower.
+        @Test func maintenanceDuringTheRepairSkipsNoTransactionAndNeedsNoCopy() throws {
+            try LabTests.withCluster("maintenance-burst") { cluster in
+                try AdministratorAct.prepare(cluster)
+                try cluster.waitUntilApplied()
+                let follower = try #require(cluster.followers().first)
+                let (server, session) = (follower.databasePID, try follower.administrator())
+                let writer = try cluster.leader().client()
+                func repairs() -> Int { cluster.tail(follower, lines: 10_000).ranges(of: "no row has changed").count }
+                for _ in 1...5 {
+                    let before = repairs()
+                    try Lab.eventually("the agent has repaired the follower three times") {
+                        try session.query("ANALYZE TABLE shop.acts")
+                        try writer.query("INSERT INTO acts (v) VALUES (1)")
+                        return repairs() >= before + 3
+                    }
+                    try cluster.requireEqual()
+                }
+                #expect(follower.databasePID == server)
+                #expect(try FileManager.default.contentsOfDirectory(atPath: follower.dataDirectory + "/orphans") == [])
+            }
+        }
+
         /// The first who reads it makes the server log a TRUNCATE. A copy would not help: its table is empty, too.
         @Test func aMemoryTableThatARestartHasEmptiedNeedsNoCopy() throws {
             try LabTests.withCluster("memory") { cluster in

@@ -20,6 +20,10 @@ public struct DatabaseRole: Sendable, Hashable {
     /// Why a primary that is being drained is then restarted. Nil for a switchover.
     private var restartWhenDrained: String?
 
+    /// The last order, once it has finished; nil while one is in flight. If this is the same before and after a probe, the agent did not
+    /// change the server during that probe.
+    public var finishedOrderID: UInt64? { underWay == nil ? lastOrderID : nil }
+
     /// A node whose database has not been looked at yet. ``begin()`` gives the first order.
     public init() { state = .starting }
 

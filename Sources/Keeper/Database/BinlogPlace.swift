@@ -13,6 +13,8 @@ package struct BinlogPlace: Codable, Equatable, Sendable {
 
     private static let magicBytes: UInt64 = 4
 
+    var startOfFile: BinlogPlace { BinlogPlace(file: file, offset: Self.magicBytes, begun: begun) }
+
     /// Transactions with a server's own number in its binary log.
     package struct OwnTransactions: Sendable {
         /// Those that change no rows (``MaintenanceStatement``).

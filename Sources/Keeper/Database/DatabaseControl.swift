@@ -25,18 +25,26 @@ package struct DatabaseControl: Sendable {
     /// The relay listens on loopback and speaks no TLS. From 11.4 on, replicas demand it unless told otherwise (MDEV-31857).
     static let withoutTLS = "MASTER_SSL=0, MASTER_SSL_VERIFY_SERVER_CERT=0"
 
-    /// Points the replica channel at our relay, from where the database stands, and starts it.
-    /// - Returns: how the database was while the channel stood still, and how often this has started the channel.
-    func follow(
-        serverID: UInt32, relayPort: Int, user: String, password: String
-    ) async throws -> (before: DatabaseObservation, starts: UInt64) {
+    /// Stops and removes the replica channel.
+    /// - Returns: the state of the database without it.
+    func removeChannel() async throws -> DatabaseObservation {
         try await runner.run(deadline: .seconds(30)) { session throws(SQLError) in
             try Self.installMissingEngine(session)
             try session.query("STOP SLAVE")
             try session.query("RESET SLAVE ALL")
+            return try DatabaseProbe.observe(session)
+        }
+    }
+
+    /// Points the replica channel at our relay, and starts it.
+    /// - Parameter before: what ``removeChannel()`` returned. The channel starts at its position.
+    /// - Returns: how often this has started the channel.
+    func follow(
+        from before: DatabaseObservation, serverID: UInt32, relayPort: Int, user: String, password: String
+    ) async throws -> UInt64 {
+        try await runner.run(deadline: .seconds(30)) { session throws(SQLError) in
             // The table of positions is behind the binlog when the server was killed right after a DDL statement, and knows nothing
             // of what the server wrote as a primary. What is in the binlog is in the engine (both are synced at each commit).
-            let before = try DatabaseProbe.observe(session)
             let held = before.position
             let hasNewTable = try Self.makePositionTable(session)
             // Clients that wait in MASTER_GTID_WAIT hold this statement up, and with it the whole server.
@@ -54,7 +62,7 @@ package struct DatabaseControl: Sendable {
                 MASTER_PASSWORD='\(password)', MASTER_CONNECT_RETRY=1, MASTER_HEARTBEAT_PERIOD=2, \
                 MASTER_USE_GTID=slave_pos, \(DatabaseControl.withoutTLS)
                 """)
-            return (before, try Self.start(at: held, session))
+            return try Self.start(at: held, session)
         }
     }
 
@@ -217,43 +225,6 @@ package struct DatabaseControl: Sendable {
         guard seen.isEnabled, !seen.isHolding, seen.waitingSessions == 0 else { return }
         try session.query("SET GLOBAL rpl_semi_sync_master_enabled = OFF")
         try session.query("SET GLOBAL rpl_semi_sync_master_enabled = ON")
-    }
-
-    /// Tells a server that has lost its history where it stands.
-    func setPosition(_ position: GTIDPosition) async throws {
-        try await runner.run(deadline: .seconds(30)) { session throws(SQLError) in
-            try session.query("STOP SLAVE")
-            try Self.setPosition(position, session)
-        }
-    }
-
-    private static func setPosition(_ position: GTIDPosition, _ session: SQLSession) throws(SQLError) {
-        try session.query("RESET MASTER")
-        try session.query("SET GLOBAL gtid_binlog_state = '\(position)'")
-        try session.query("SET GLOBAL gtid_slave_pos = '\(position)'")
-    }
-
-    /// Stops the replica channel, and says what the binary log holds then.
-    func stopApplying() async throws -> GTIDState {
-        try await runner.run(deadline: .seconds(30)) { session throws(SQLError) in
-            try session.query("STOP SLAVE")
-            return try DatabaseProbe.observe(session).binlogState
-        }
-    }
-
-    /// Leaves a stopped replica only the history that it has applied. Returns false if somebody has written since ``stopApplying()``.
-    func forgetOwnTransactions(_ own: Set<GTID>, ifStill known: GTIDState) async throws -> Bool {
-        try await runner.run(deadline: .seconds(30)) { session throws(SQLError) in
-            let seen = try DatabaseProbe.observe(session)
-            guard seen.binlogState == known else { return false }
-            // Its position is one of them if they came just before it began to follow.
-            let domains = Set(seen.slavePosition.gtids.filter(own.contains).map(\.domain))
-            let applied = seen.binlogState.gtids.filter { domains.contains($0.domain) && !own.contains($0) }
-            var position = GTIDPosition(seen.slavePosition.gtids.filter { !own.contains($0) })
-            for gtid in applied.sorted(by: { $0.sequence < $1.sequence }) { position.advance(to: gtid) }
-            try Self.setPosition(position, session)
-            return true
-        }
     }
 
     func openWrites(runsEvents: Bool) async throws {

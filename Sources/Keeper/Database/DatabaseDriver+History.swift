@@ -25,14 +25,14 @@ extension DatabaseDriver {
             )
             mayLackChanges = false
         }
-        comparedThrough = end
+        comparedThrough = end.map { ($0, comparedState.position) }
         return found
     }
 
     /// The server has logged ANALYZE TABLE or the like, which changes no rows. Without it, its history is that of the log again.
     private func forgetMaintenance(_ orphans: [GTID]) async throws -> Bool {
         let id = UInt32(settings.number.rawValue)
-        guard let place = comparedThrough, orphans.allSatisfy({ $0.server == id }) else { return false }
+        guard let (place, compared) = comparedThrough, orphans.allSatisfy({ $0.server == id }) else { return false }
         let control = try requireControl()
         let held = try await control.stopApplying()
         guard let found = await server.ownTransactions(of: id, since: place), found.maintenance.isSuperset(of: orphans)
@@ -42,9 +42,12 @@ extension DatabaseDriver {
             return false
         }
         // If more has come in the meantime, all of it is looked at again.
-        guard try await control.forgetOwnTransactions(found.maintenance, ifStill: held) else { return true }
-        // The binary log begins anew.
+        guard let position = try await control.forgetOwnTransactions(holding: compared, ifStill: held) else {
+            return true
+        }
+        // The binary log was reset, so positions in the old one mean nothing.
         channelMark = nil
+        comparedThrough = await server.binlogEnd().map { ($0.startOfFile, position) }
         logger.notice(
             "this follower has logged maintenance such as ANALYZE TABLE or FLUSH; no row has changed, and replication continues",
             metadata: ["transactions": "\(found.maintenance.count)"])

@@ -50,8 +50,8 @@ package final class DatabaseDriver {
     package private(set) var control: DatabaseControl?
     package private(set) var monitor: DatabaseMonitor?
     package var orphans: OrphanExport?
-    /// Everything in the server's binary log up to here is in the log.
-    var comparedThrough: BinlogPlace?
+    /// Everything in the server's binary log up to here is in the log. The server had at least `position` then.
+    var comparedThrough: (place: BinlogPlace, position: GTIDPosition)?
     /// Whether the server may name transactions in its binary log that it does not have (``recoverLostChanges()``).
     var mayLackChanges = true
     /// Nil while the database does not follow, and where the agent cannot read the binary log.
@@ -246,7 +246,8 @@ package final class DatabaseDriver {
             try await requireControl().disconnectClients(except: barrier?.threadID)
             try await settle()
         case .releaseCommits:
-            comparedThrough = await server.binlogEnd()
+            let position = try await requireControl().observe().position
+            comparedThrough = await server.binlogEnd().map { ($0, position) }
             try await requireControl().releaseCommits()
             capture.detach()
             reportStoppedChannels()

@@ -101,14 +101,14 @@ package final class DatabaseMonitor {
 
     private func look(atTables: Bool, atLocks: Bool) async throws {
         let (role, captured, known) = (driver?.serverRole, driver?.capture.capturedPosition ?? GTIDPosition(), names)
-        let server = driver?.server
+        let (server, order) = (driver?.server, driver?.role.finishedOrderID)
         let wanted = role == .primary ? [] : leadersPlugins.filter { !refusedPlugins.contains($0) }
         let place = await driver?.placeForMark()
         let upkeepWorked = upkeepWorks
         upkeepWorks = false
         let (seen, values, names, upkeep, channels, tables, locked) = try await runner.run {
             session throws(SQLError) in
-            let seen = try DatabaseProbe.observe(session)
+            var seen = try DatabaseProbe.observe(session)
             var names = known
             let values = try DatabaseProbe.values(session, &names)
             // `CREATE USER` waits for its quorum with the table of accounts locked.
@@ -118,8 +118,11 @@ package final class DatabaseMonitor {
             guard seen.semiSync.waitingSessions == 0 else {
                 return (seen, values, names, upkeep, nil as [ReplicaChannel]?, nil as [ForeignTable]?, nil as Int?)
             }
+            let channels = try DatabaseProbe.replicaChannels(session)
+            // A local write that stopped the channel may have come after the first query.
+            if channels.first?.sqlFailure != nil { seen = try DatabaseProbe.observe(session) }
             return (
-                seen, values, names, upkeep, try DatabaseProbe.replicaChannels(session),
+                seen, values, names, upkeep, channels,
                 atTables ? try DatabaseProbe.nonTransactionalTables(session) : nil,
                 atLocks ? try DatabaseProbe.backupLockSeconds(session) : nil
             )
@@ -153,9 +156,13 @@ package final class DatabaseMonitor {
         waitsForLock = isStill ? try await driver.requireControl().waitsForLock() : false
         observation = seen
         driver.moveMark(to: place, seen)
-        prove(role == .primary ? nil : seen.slavePosition)
         driver.applied(seen.slavePosition)
         try await findStray(seen, role, driver)
+        if role != .primary {
+            // While the agent sets up the channel, the server still shows the error that was just repaired.
+            guard role == .replica, order != nil, order == driver.role.finishedOrderID else { return vainSince = nil }
+            if own.stray == nil { prove(seen.slavePosition) }
+        }
         // A replica that somebody wrote to stops sooner or later. What was written is exported first.
         if own.stray == nil, let failure = channel?.sqlFailure ?? channel?.ioFailure, channel?.isRunning == false {
             try await driver.noteEmptiedTable(failure)
@@ -224,8 +231,8 @@ package final class DatabaseMonitor {
         return capture.heartbeats > since.heartbeats
     }
 
-    private func prove(_ position: GTIDPosition?) {
-        guard let position, driver?.mayLackChanges == false else { return }
+    private func prove(_ position: GTIDPosition) {
+        guard driver?.mayLackChanges == false else { return }
         if let candidate = toProve {
             guard ContinuousClock.now - candidate.since > Self.provenAfter else { return }
             proven = candidate.position

@@ -54,8 +54,13 @@ extension DatabaseDriver {
     func follow() async throws {
         // Asked before: what is applied from now on lies behind it.
         let place = await server.binlogEnd()
-        let (before, starts) = try await requireControl().follow(
-            serverID: UInt32(settings.number.rawValue), relayPort: settings.relayPort,
+        let (control, log) = (try requireControl(), consensus.log)
+        let before = try await control.removeChannel()
+        // A local write since the inspection has the sequence number of the leader's next transaction. Starting after it would skip that one.
+        let local = try await threads.runIfActive { try before.binlogState.gtids.first { try !log.contains($0) } }
+        if let local { throw KeeperError.wrongState("somebody wrote to it directly (transaction \(local))") }
+        let starts = try await control.follow(
+            from: before, serverID: UInt32(settings.number.rawValue), relayPort: settings.relayPort,
             user: settings.relayCredentials.user, password: settings.relayCredentials.password)
         guard let place else { return channelMark = nil }
         var mark = ChannelMark(place: place, before)
