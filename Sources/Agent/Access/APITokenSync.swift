@@ -11,10 +11,6 @@ import WANLink
 /// finds another one than its own sends all it has. Takes changes of the file without a restart.
 @NodeLoop
 final class APITokenSync {
-    /// The same list goes to the same member again after this.
-    private static let resendInterval = Duration.seconds(15)
-    private static let sendInterval = Duration.seconds(1)
-
     nonisolated let directory: TokenDirectory
     private let file: APITokenFile
     private let network: PeerNetwork
@@ -25,7 +21,9 @@ final class APITokenSync {
     private var seen: FileStamp?
     private var complaint: String?
     private var isBusy = false
-    private var sent: [NodeNumber: (own: String, theirs: String, at: ClusterCore.Instant)] = [:]
+    private var schedules: [NodeNumber: TokenSendSchedule] = [:]
+    /// Lists that arrived while the file was being read or written.
+    private var queued: [NodeNumber: ByteBuffer] = [:]
     private var timer: RepeatedTask?
     private var records: [TokenRecord] = []
     private var journal: @Sendable (String) -> Void = { _ in }
@@ -83,6 +81,7 @@ final class APITokenSync {
 
     /// Another member's tokens have come.
     func received(_ bytes: ByteBuffer, from peer: NodeNumber) {
+        guard !isBusy else { return queued[peer] = bytes }
         let file = file
         run { () throws -> Known? in
             let theirs = try TokenBook(Data(bytes.readableBytesView), now: Date())
@@ -94,11 +93,9 @@ final class APITokenSync {
     /// A report has come with what its sender knows; nil from an agent that knows of no tokens.
     func heard(_ theirs: String?, from peer: NodeNumber, now: ClusterCore.Instant) {
         guard let theirs, theirs != fingerprint, let payload else { return }
-        if let last = sent[peer] {
-            let pause = last.own == fingerprint && last.theirs == theirs ? Self.resendInterval : Self.sendInterval
-            guard now.duration(since: last.at) >= pause else { return }
+        guard schedules[peer, default: TokenSendSchedule()].claim(own: fingerprint, theirs: theirs, now: now) else {
+            return
         }
-        sent[peer] = (fingerprint, theirs, now)
         guard payload.readableBytes <= network.configuration.controlFrameBytesMax else {
             return logger.error("there are too many API tokens to send to the other members")
         }
@@ -117,7 +114,7 @@ final class APITokenSync {
         }
     }
 
-    /// One thing at a time; what is left out comes again with the next look or report.
+    /// One job at a time. A poll that is dropped here is repeated by the timer.
     private func run(_ work: @escaping @Sendable () throws -> Known?) {
         guard !isBusy else { return }
         isBusy = true
@@ -128,6 +125,7 @@ final class APITokenSync {
 
     private func ended(_ result: Result<Known?, any Error>) {
         isBusy = false
+        defer { if let (peer, bytes) = queued.popFirst() { received(bytes, from: peer) } }
         switch result {
         case .success(nil): complaint = nil
         case .success(let known?):
