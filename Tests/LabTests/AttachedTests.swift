@@ -15,7 +15,7 @@ extension LabTests {
                 }
                 try cluster.start(3)
                 try Workload.prepare(cluster)
-                let workload = Workload(cluster: cluster, clients: 4)
+                let workload = Workload(cluster: cluster, clients: 4, restMicroseconds: 5_000)
                 workload.start()
                 defer { workload.stop() }
                 var injector = FaultInjector(cluster: cluster, network: nil, seed: 1)

@@ -23,17 +23,13 @@ struct BridgeTests {
     /// The same for a bridge that `body` starts.
     static func run(_ lab: BridgeLab, _ body: () throws -> Void) throws {
         defer { lab.remove() }
-        do { try body() } catch {
-            for agent in lab.agents { print("--- \(agent.id)\n\(lab.tail(agent, lines: 40))") }
-            for node in lab.clusters.flatMap(\.nodes) { print("--- \(node.name)\n\(node.tail())") }
-            throw error
-        }
+        try LabTests.run(onFailure: lab.printLogs, body)
     }
 
     @Test func writesOnAnyNodeArriveInTheOtherClusterWhateverNodeDies() throws {
         try Self.withBridge("bridge-basic") { lab in
             try BridgeWorkload.prepare(lab.a)
-            let workload = BridgeWorkload(lab: lab, clients: 4)
+            let workload = BridgeWorkload(lab: lab, clients: 4, restMicroseconds: 10_000)
             workload.start()
             defer { workload.stop() }
             func goOn(_ what: String) throws {

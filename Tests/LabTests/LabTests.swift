@@ -1,5 +1,6 @@
 import Foundation
 import LabSupport
+import Synchronization
 import Testing
 
 /// Everything here runs clusters of real servers, so one at a time.
@@ -13,12 +14,22 @@ struct LabTests {
         let cluster = try LabCluster(name: name, settings: settings, tls: tls)
         cluster.commandTimeMax = .seconds(300)
         defer { cluster.remove() }
-        do {
+        try run(onFailure: cluster.printLogs) {
             if nodes > 0 { try cluster.start(nodes) }
             try body(cluster)
-        } catch {
-            cluster.printLogs()
-            throw error
+        }
+    }
+
+    /// Runs `body`, and then `onFailure` if it threw or one of its expectations failed.
+    static func run(onFailure: () -> Void, _ body: () throws -> Void) throws {
+        let hasFailed = Mutex(false)
+        defer { if hasFailed.withLock({ $0 }) { onFailure() } }
+        // The matcher only watches. It accepts no issue, so each one fails the test as usual.
+        try withKnownIssue(isIntermittent: true, body) {
+            true
+        } matching: { _ in
+            hasFailed.withLock { $0 = true }
+            return false
         }
     }
 

@@ -82,8 +82,7 @@ extension LabTests {
                 exec \(node.programs ?? "/usr/sbin")/mariadbd "$@"
 
                 """
-            try script.write(toFile: folder + "/mariadbd", atomically: true, encoding: .utf8)
-            chmod(folder + "/mariadbd", 0o755)
+            try Lab.writeScript(script, to: folder + "/mariadbd")
             node.programs = folder
             try node.start(.bootstrap)
             // The agent's GRANT may still wait for its quorum. It is confirmed once a later write is.

@@ -11,7 +11,7 @@ extension LabTests {
             try LabTests.withCluster("sites", nodes: 0, settings: LabCluster.proxied) { cluster in
                 let lab = try SiteLab(cluster, witness: false)
                 let (east, west) = (lab.hosts("east"), lab.hosts("west"))
-                let workload = Workload(cluster: cluster, clients: 4)
+                let workload = Workload(cluster: cluster, clients: 4, restMicroseconds: 5_000)
                 workload.start()
                 defer { workload.stop() }
                 for site in ["west", "east"] {

@@ -278,8 +278,7 @@ extension LabTests {
                 exec env LD_PRELOAD=\(library.trimmingCharacters(in: .newlines)) \(server.trimmingCharacters(in: .newlines)) "$@"
 
                 """
-            try script.write(toFile: folder + "/mariadbd", atomically: true, encoding: .utf8)
-            chmod(folder + "/mariadbd", 0o755)
+            try Lab.writeScript(script, to: folder + "/mariadbd")
         }
 
         /// It cannot cut a definition off its binary log, behind rows whose commit is not on disk yet.

@@ -82,6 +82,9 @@ extension LabTests {
                 let made = try cluster.command(
                     cluster.leader(), ["token", "create", "--role", "write", "--name", "old"])
                 let token = try #require(made.split(separator: "\n").first { $0.hasPrefix("wolfscale_") })
+                try Lab.eventually("every member has the token") {
+                    cluster.nodes.allSatisfy { cluster.tail($0, lines: 1_000).contains("has a new token: old") }
+                }
                 let workload = Workload(cluster: cluster, clients: 3, route: .proxies, restMicroseconds: 5_000)
                 workload.start()
                 defer { workload.stop() }
@@ -199,10 +202,7 @@ struct NextRelease {
     func install(on node: LabNode) throws {
         let folder = try #require(node.programs)
         try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
-        for (name, text) in programs {
-            try "#!/bin/sh\n\(text)\n".write(toFile: "\(folder)/\(name)", atomically: true, encoding: .utf8)
-            chmod("\(folder)/\(name)", 0o755)
-        }
+        for (name, text) in programs { try Lab.writeScript("#!/bin/sh\n\(text)\n", to: "\(folder)/\(name)") }
     }
 
     func runs(on node: LabNode) throws -> Bool {

@@ -91,6 +91,12 @@ public enum Lab {
             environment: ["PATH": pathWithTemplates])
     }
 
+    /// Creates or replaces an executable file. Another process writes it: if a thread forked while this one had the file open, running it
+    /// would fail with ETXTBSY.
+    public static func writeScript(_ text: String, to path: String) throws {
+        try run("sh", ["-c", #"install -m 755 /dev/stdin "$0.new" && mv "$0.new" "$0""#, path], input: text)
+    }
+
     /// Runs a program to its end.
     ///
     /// - Parameter limit: After it, the program is killed, and the error says what it had printed.

@@ -16,8 +16,7 @@ import Testing
 
         func script(_ name: String, _ text: String) throws -> String {
             let file = path + "/" + name
-            // Another process writes it. A test that forks while we have it open would make running it fail with ETXTBSY.
-            try Lab.run("install", ["-m", "755", "/dev/stdin", file], input: "#!/bin/sh\n" + text)
+            try Lab.writeScript("#!/bin/sh\n" + text, to: file)
             return file
         }
     }

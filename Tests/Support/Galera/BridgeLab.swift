@@ -176,6 +176,12 @@ public final class BridgeLab: @unchecked Sendable {
         return String(decoding: data, as: UTF8.self).split(separator: "\n").suffix(lines).joined(separator: "\n")
     }
 
+    /// Prints the end of each agent's log and of each server's.
+    public func printLogs() {
+        for agent in agents { print("--- \(agent.id)\n\(tail(agent, lines: 40))") }
+        for node in clusters.flatMap(\.nodes) { print("--- \(node.name)\n\(node.tail())") }
+    }
+
     public func remove(keep: Bool = false) {
         for agent in agents {
             agent.signalAgent(SIGCONT)
