@@ -35,6 +35,8 @@ quick=$(without_comments Tests/quick-tests.txt | paste -sd'|')
 quick="[./]($quick)[/(]"
 # These measure time or traffic, or run many programs of their own, so nothing runs beside them.
 exclusive='/(DriverMatrixTests/|PacketWANTests/|TCPRelayTests/|theLogCrossesOnce)'
+# These test commands, messages and pages, which optimisation does not change. They use the quick build, while the release build runs.
+beside_build='/(BadInputTests|ConsolePageTests|ServiceTests|StoryTests|UpgradeTests)/'
 # The latest commit in Tests/Fixtures. The rolling upgrade starts from it.
 previous_release=653148e
 upgrade=agentsOfAnEarlierReleaseAreReplacedWhileWritesGoOn
@@ -83,6 +85,7 @@ module_tests() {
         test_job "$module" --filter "^$module\\." --skip 'Benchmarks/'
     done < <(cut -d. -f1 "$logs/tests" | grep -vx LabTests | sort -ru)
     job "the test runner" Tests/Scripts/runner-test.sh
+    job "the demos' work directory" Tests/Scripts/demo-test.sh
 }
 
 quick_server_tests() { run_lab_tests < <(lab_tests | grep -E "$quick"); }
@@ -108,12 +111,8 @@ build_previous_release() {
     fi
 }
 
-build_release_agent() {
-    build --product wolfscale
-    export WOLFSCALE_BINARY=$root/.build/release/wolfscale
-}
+use_release_agent() { export WOLFSCALE_BINARY=$root/.build/release/wolfscale; }
 
-# Builds leave a core idle for much of their time, so other work runs beside them.
 prepare_slow_tests() {
     { need_slow_test_tools; need_minio || true; } &
     local installation=$!
@@ -123,13 +122,25 @@ prepare_slow_tests() {
     need_slow_test_tools
 }
 
-release_build_and_fuzzers() {
+fuzzers() {
     local files
     # The quick tier runs a tenth of the rounds of these.
     files=$(grep -rlE 'Fuzz\.(rounds|seeds)' Tests/*Tests | sed 's|.*/|/|' | paste -sd'|')
     WOLFSCALE_FUZZ=full job_seconds_max=1800 test_job "fuzzers at full length" --no-parallel --filter "$files"
-    build_release_agent
-    build --product Simulator
+}
+
+# The optimiser uses one core for most of the build, so one other job at a time runs beside it.
+release_build_and_examples() {
+    local jobs_max=2
+    job_seconds_max=3600 job "release build" sh -c 'swift build -c release --product wolfscale && swift build -c release --product Simulator'
+    # First, so that it finds no release build and takes the quick one, as it does for a newcomer.
+    job quickstart env WOLFSCALE_BINARY= scripts/quickstart.sh
+    examples
+    run_lab_tests < <(lab_tests | grep -E "$beside_build" | grep -vE "$quick|$exclusive")
+    fuzzers
+    wait_for_jobs 0
+    has_passed "release build" || die "the release build failed"
+    use_release_agent
 }
 
 long_simulations() {
@@ -172,18 +183,15 @@ examples() {
 # One stage, the longest jobs first, so that no slot stays empty until the end.
 remaining_server_tests() {
     faults
-    run_lab_tests < <(lab_tests | grep -vE "$quick|$exclusive")
-    examples
+    run_lab_tests < <(lab_tests | grep -vE "$quick|$exclusive|$beside_build")
 }
 
 slow_tier() {
-    # Before there is a release build, so that it finds its own way to the quick one, as it does for a newcomer.
-    stage quickstart job quickstart env WOLFSCALE_BINARY= scripts/quickstart.sh
     stage "build the previous release; install drivers and tools" prepare_slow_tests
-    stage "release build; fuzzers at full length" release_build_and_fuzzers
+    stage "release build; quickstart, topologies, upgrades, fuzzers" release_build_and_examples
     stage "long simulations" long_simulations
     stage "real servers: drivers and emulated links" exclusive_tests
-    stage "real servers: faults, all other tests, topologies" remaining_server_tests
+    stage "real servers: faults and all other tests" remaining_server_tests
     lab_tests | grep -vE "$quick" | require_results
 }
 
@@ -195,7 +203,10 @@ select_tests() {
     mv "$logs/selected" "$logs/tests"
     if lab_tests | grep -vE "$quick" >/dev/null; then stage "install drivers and tools" need_slow_test_tools; fi
     if grep -q $upgrade "$logs/tests"; then stage "build the previous release" build_previous_release; fi
-    if [ $release = yes ]; then stage "release build" build_release_agent; fi
+    if [ $release = yes ]; then
+        stage "release build" build --product wolfscale
+        use_release_agent
+    fi
 }
 
 selected_tests() {

@@ -45,14 +45,13 @@ build() {
 }
 
 # Unoptimised, but module by module as in a release build: from scratch, that takes half the time of `swift build`.
-unoptimised=(-c release -debug-info-format none -Xswiftc -Onone -Xcc -O0)
+unoptimised=(-c release -debug-info-format none -Xswiftc -Onone -Xcc -O0 -Xswiftc -enable-testing)
 
 # The build that the quickstart and the tests share. Its options differ from those of `swift build`, so it has its own folder.
 quick_build=$root/.build-quick/release
 build_quickly() {
     say "building (without optimisation; the first time takes a few minutes)"
-    swift build --package-path "$root" --scratch-path "$(dirname "$quick_build")" "${unoptimised[@]}" -Xswiftc -enable-testing "$@" 2>&1 |
-        show_progress
+    swift build --package-path "$root" --scratch-path "$(dirname "$quick_build")" "${unoptimised[@]}" "$@" 2>&1 | show_progress
     return "${PIPESTATUS[0]}"
 }
 

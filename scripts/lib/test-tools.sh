@@ -59,12 +59,23 @@ has_git_history() { [ "$(git -C "$root" rev-parse --is-shallow-repository 2>/dev
 
 # Builds the agent of an earlier commit, once, as .build/releases/COMMIT/wolfscale. Without optimisation: it only has to work.
 build_commit() {
-    local folder=$root/.build/releases/$1
+    local folder=$root/.build/releases/$1 scratch_path prefix=()
     [ ! -x "$folder/wolfscale" ] || return 0
+    rm -rf "$folder"
     mkdir -p "$folder/source"
     git -C "$root" archive "$1" | tar -x -C "$folder/source"
-    env -u WOLFSCALE_WARNINGS swift build --package-path "$folder/source" --product wolfscale "${unoptimised[@]:?}" 2>&1 |
-        show_progress
-    mv "$folder/source/.build/release/wolfscale" "$folder/wolfscale"
-    rm -rf "$folder/source"
+    scratch_path=$folder/build
+    # Reusing the libraries of the quick build halves the time. SwiftPM accepts them only under their old path, so this build sees a copy
+    # mounted there.
+    if unshare --mount true 2>/dev/null; then
+        scratch_path=$(dirname "${quick_build:?}")
+        cp -a "$scratch_path" "$folder/build"
+        rm -f "$folder/build/release/wolfscale"
+        # shellcheck disable=SC2016  # the new namespace's shell expands it
+        prefix=(unshare --mount sh -c 'mount --bind "$0" "$1" && shift && exec "$@"' "$folder/build" "$scratch_path")
+    fi
+    "${prefix[@]}" env -u WOLFSCALE_WARNINGS swift build --package-path "$folder/source" --scratch-path "$scratch_path" \
+        --disable-build-manifest-caching --product wolfscale "${unoptimised[@]:?}" 2>&1 | show_progress
+    mv "$folder/build/release/wolfscale" "$folder/wolfscale"
+    rm -rf "$folder/source" "$folder/build"
 }

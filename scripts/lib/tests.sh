@@ -58,6 +58,7 @@ stage() {
 
 record() { printf '%s\t%s\t%s\n' "$1" "$2" "${3:-}" >>"$logs/results"; } # passed|failed|skipped, name, reason
 count() { grep -c "^$1" "$logs/results" || true; }
+has_passed() { grep -qF "passed"$'\t'"$1"$'\t' "$logs/results"; } # name
 without_comments() { grep -vE '^\s*(#|$)' "$@"; }
 
 # Each test on standard input must have a result by now, so that a wrong filter cannot drop it unnoticed.
