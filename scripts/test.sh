@@ -81,9 +81,10 @@ lint() {
 
 module_tests() {
     local module
+    # APITests mostly waits for timeouts, so it starts first, while others keep the cores busy.
     while read -r module; do
         test_job "$module" --filter "^$module\\." --skip 'Benchmarks/'
-    done < <(cut -d. -f1 "$logs/tests" | grep -vx LabTests | sort -ru)
+    done < <(echo APITests; cut -d. -f1 "$logs/tests" | grep -vxE 'APITests|LabTests' | sort -ru)
     job "the test runner" Tests/Scripts/runner-test.sh
     job "the demos' work directory" Tests/Scripts/demo-test.sh
 }

@@ -240,7 +240,8 @@ private final class ImportWriter: Sendable {
                 while !state.withLock({ $0.isStopping }) {
                     try session.query("INSERT INTO old.written (v) VALUES (RAND())")
                     state.withLock { $0.confirmed += 1 }
-                    usleep(2_000)
+                    // Any faster, and a busy machine needs minutes to catch up.
+                    usleep(10_000)
                 }
             } catch { state.withLock { $0.refusedSince = .now } }
         }
