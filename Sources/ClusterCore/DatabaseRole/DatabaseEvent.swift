@@ -13,6 +13,7 @@ public enum LeadershipView: Sendable, Hashable {
         }
     }
     var isOwn: Bool { if case .leader = self { true } else { false } }
+    func isOwn(in term: Term) -> Bool { isOwn && self.term == term }
     var isSettled: Bool {
         switch self {
         case .unknown: false

@@ -59,7 +59,10 @@ public struct DatabaseRole: Sendable, Hashable {
             state = .stopped
             underWay = nil
         }
-        reportMayLead(&effects)
+        if state.mayLead != mayLead {
+            mayLead = state.mayLead
+            effects.mayLead = mayLead
+        }
         return effects
     }
 
@@ -82,18 +85,14 @@ public struct DatabaseRole: Sendable, Hashable {
         case .replica:
             promoteIfLeader(&effects)
         case .promoting(let step, let term):
-            if !leads(term) {
+            if !leadership.isOwn(in: term) {
                 abandonPromotion(step, "leadership of term \(term) ended during the promotion", &effects)
             }
         case .primary(let term), .draining(_, let term, _):
-            if !leads(term) { fence("leadership of term \(term) ended", &effects) }
+            if !leadership.isOwn(in: term) { fence("leadership of term \(term) ended", &effects) }
         case .down, .starting, .restarting, .fencing, .diverged, .needsProvision, .rebuilding, .stopped:
             break
         }
-    }
-
-    private func leads(_ term: Term) -> Bool {
-        if case .leader(term, _, _) = leadership { true } else { false }
     }
 
     /// Everything before the no-op is applied next, once the no-op is committed. (I3, first condition)
@@ -388,17 +387,5 @@ public struct DatabaseRole: Sendable, Hashable {
 
     private func note(_ kind: DatabaseNotice.Kind, _ reason: String, _ effects: inout DatabaseEffects) {
         effects.notes.append(DatabaseNotice(kind: kind, reason: reason))
-    }
-
-    private mutating func reportMayLead(_ effects: inout DatabaseEffects) {
-        let able =
-            switch state {
-            case .recovering, .adopted, .replica, .promoting, .primary, .draining: true
-            case .down, .starting, .restarting, .fencing, .diverged, .needsProvision, .rebuilding, .stopped: false
-            }
-        if able != mayLead {
-            mayLead = able
-            effects.mayLead = able
-        }
     }
 }

@@ -32,6 +32,14 @@ public enum DatabaseState: Sendable, Hashable {
     /// The word for `/status`, as in the design's list of states.
     public var name: String { serving.rawValue }
 
+    /// Whether Raft may elect a node whose database is in this state.
+    var mayLead: Bool {
+        switch self {
+        case .recovering, .adopted, .replica, .promoting, .primary, .draining: true
+        case .down, .starting, .restarting, .fencing, .diverged, .needsProvision, .rebuilding, .stopped: false
+        }
+    }
+
     public var serving: ServingState {
         switch self {
         case .down, .starting, .restarting: .down
