@@ -13,7 +13,7 @@ import Testing
 @testable import API
 
 @Suite("Large answers and clients that go", .serialized) struct QueryStreamTests {
-    private static let large = "SELECT seq, REPEAT('x', 100) AS x FROM seq_1_to_300000"
+    private static let large = "SELECT seq, REPEAT('x', 100) AS x FROM seq_1_to_30000"
 
     private func stream(
         _ sql: String, at client: APIClient, accept: String = "application/json",
@@ -31,8 +31,8 @@ import Testing
         return Int(rows.first?.first ?? "") ?? -1
     }
 
-    /// Its memory is judged at an agent, in a process of its own: `DataAPITests`.
-    @Test("Forty megabytes come whole, as JSON and as lines")
+    /// `DataAPITests` streams 220 MB through an agent and checks its memory.
+    @Test("An answer of a hundred chunks arrives whole, as JSON and as lines")
     func large() async throws {
         try await withLeader("s_large", tables: []) { client, _, _ in
             for accept in ["application/json", "application/x-ndjson"] {
@@ -47,13 +47,13 @@ import Testing
                         tail = String((tail + part.suffix(80)).suffix(80))
                     }
                 }
-                #expect(bytes > 32_000_000)
+                #expect(bytes > 3_200_000)
                 #expect(
-                    rows == 300_000 + (accept == "application/json" ? 2 : 1), "brackets of rows, columns and the list")
+                    rows == 30_000 + (accept == "application/json" ? 2 : 1), "brackets of rows, columns and the list")
                 #expect(
                     tail.hasSuffix(
                         accept == "application/json"
-                            ? "\"]],\"truncated\":false}" : "{\"rows\":300000,\"truncated\":false}\n"))
+                            ? "\"]],\"truncated\":false}" : "{\"rows\":30000,\"truncated\":false}\n"))
             }
         }
     }
@@ -89,9 +89,9 @@ import Testing
     @Test("An error in the midst of the rows breaks a JSON answer off, and is the last line of the other")
     func midway() async throws {
         try await withLeader("s_midway", tables: []) { client, _, _ in
-            // Fails at row 200,000.
+            // Fails at row 20,000, after many chunks have been sent.
             let sql =
-                "SELECT seq, REPEAT('x', 100), IF(seq = 200000, (SELECT 1 UNION SELECT s.seq), 1) FROM seq_1_to_300000 s"
+                "SELECT seq, REPEAT('x', 100), IF(seq = 20000, (SELECT 1 UNION SELECT s.seq), 1) FROM seq_1_to_30000 s"
             try await stream(sql, at: client) { answer, body in
                 #expect(answer.status == .ok)
                 await #expect(throws: (any Error).self) { while try await body.next() != nil {} }

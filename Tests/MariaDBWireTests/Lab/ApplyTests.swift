@@ -221,13 +221,15 @@ extension Lab {
             try await withPair { first, second, relay in
                 try await relay.attach(second, position: "")
                 try await first.sql("CREATE DATABASE a; CREATE TABLE a.t (i INT PRIMARY KEY, b LONGBLOB)")
-                // Header, table id and flags, columns, NULL bits, key, blob length, checksum, packet prefix: 50 bytes or so.
-                for bytes in (16_777_215 - 60)...(16_777_215 - 35) {
-                    try await first.sql("TRUNCATE a.t; INSERT INTO a.t VALUES (1, REPEAT('x', \(bytes)))")
+                let sample = 100_000
+                try await first.sql("INSERT INTO a.t VALUES (1, REPEAT('x', \(sample)))")
+                let overhead = try #require(try await relay.run { relay.eventSizes.max() }) - sample
+                // A packet adds up to three bytes to its event: the status and the semi-sync header.
+                let wanted = (16_777_215 - 4)...(16_777_215 + 1)
+                for size in wanted {
+                    try await first.sql("TRUNCATE a.t; INSERT INTO a.t VALUES (1, REPEAT('x', \(size - overhead)))")
                 }
-                let sizes = try await relay.run { relay.eventSizes }
-                // With status and semi-sync header, a packet of the limit was among them.
-                #expect(sizes.contains(16_777_215 - 3))
+                #expect(try await relay.run { relay.eventSizes }.isSuperset(of: wanted))
                 try await expectEqual(first, second, tables: ["a.t"])
             }
         }
