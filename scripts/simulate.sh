@@ -5,6 +5,7 @@
 #   scripts/simulate.sh --seeds N [--seed S]       N seeds
 #   scripts/simulate.sh --seed S [--only SYSTEM]   one seed, with its trace
 #   scripts/simulate.sh --sabotage                 checks that the simulator detects injected bugs
+#   scripts/simulate.sh --regressions              the seeds that once found a bug
 #   --no-build                                     runs what was built last
 set -euo pipefail
 # shellcheck source=scripts/lib/setup.sh

@@ -13,15 +13,24 @@ struct SimulatorCommand: AsyncParsableCommand {
     @Option(help: "Run this many seeds of each system.") var seeds: UInt64?
     @Option(help: "Simulate only this system.") var only: SimulatedSystem?
     @Flag(help: "Inject each known bug, and fail unless some seed detects it.") var sabotage = false
+    @Flag(help: "Run the seeds that once found a bug.") var regressions = false
 
     func validate() throws {
-        guard sabotage || seed != nil || minutes != nil || seeds != nil else {
-            throw ValidationError("give --minutes, --seeds, --seed or --sabotage")
+        guard sabotage || regressions || seed != nil || minutes != nil || seeds != nil else {
+            throw ValidationError("give --minutes, --seeds, --seed, --sabotage or --regressions")
         }
     }
 
     func run() async throws {
-        guard await (sabotage ? InjectedBug.areAllDetected() : runSeeds()) else { throw ExitCode.failure }
+        let passed =
+            if sabotage {
+                await InjectedBug.areAllDetected()
+            } else if regressions {
+                await RegressionSeed.allPass()
+            } else {
+                await runSeeds()
+            }
+        guard passed else { throw ExitCode.failure }
     }
 
     /// Returns whether all runs kept the invariants.
