@@ -33,8 +33,9 @@ export WOLFSCALE_BINARY=$quick_build/wolfscale WOLFSCALE_LAB_BINARY=$quick_build
 seed=${WOLFSCALE_CHAOS_SEED:-20261123}
 quick=$(without_comments Tests/quick-tests.txt | paste -sd'|')
 quick="[./]($quick)[/(]"
-# These measure time or traffic, or run many programs of their own, so nothing runs beside them.
-exclusive='/(DriverMatrixTests/|PacketWANTests/|TCPRelayTests/|theLogCrossesOnce)'
+# These measure time or traffic, or run many programs of their own, so no other test with servers runs beside them.
+drivers=/DriverMatrixTests/
+exclusive="$drivers|/(PacketWANTests/|TCPRelayTests/|theLogCrossesOnce)"
 # These test commands, messages and pages, which optimisation does not change. They use the quick build, while the release build runs.
 beside_build='/(BadInputTests|ConsolePageTests|ServiceTests|StoryTests|UpgradeTests)/'
 # The latest commit in Tests/Fixtures. The rolling upgrade starts from it.
@@ -89,12 +90,15 @@ module_tests() {
     job "the demos' work directory" Tests/Scripts/demo-test.sh
 }
 
-quick_server_tests() { run_lab_tests < <(lab_tests | grep -E "$quick"); }
+# One stage, so that the tests with servers use the cores while the last module tests wait for timeouts.
+quick_tests() {
+    module_tests
+    run_lab_tests < <(lab_tests | grep -E "$quick")
+}
 
 quick_tier() {
     stage lint lint
-    stage "module tests and short simulations" module_tests
-    stage "real servers: bridge, cluster, remote follower, backups, stored formats" quick_server_tests
+    stage "module tests, short simulations, and real servers: bridge, cluster, remote follower" quick_tests
     grep -E "$quick" "$logs/tests" | require_results
     grep -v '^LabTests\.' "$logs/tests" | require_results
 }
@@ -133,7 +137,7 @@ fuzzers() {
 # The optimiser uses one core for most of the build, so one other job at a time runs beside it.
 release_build_and_examples() {
     local jobs_max=2
-    job_seconds_max=3600 job "release build" sh -c 'swift build -c release --product wolfscale && swift build -c release --product Simulator'
+    job_seconds_max=3600 job "release build" swift build "${optimised[@]}" --product wolfscale
     # First, so that it finds no release build and takes the quick one, as it does for a newcomer.
     job quickstart env WOLFSCALE_BINARY= scripts/quickstart.sh
     examples
@@ -144,12 +148,17 @@ release_build_and_examples() {
     use_release_agent
 }
 
-long_simulations() {
-    job "50 seeds of each simulation" scripts/simulate.sh --no-build --seed 1 --seeds 50
+# The drivers mostly wait, so the simulator is built and runs beside them, at low priority.
+drivers_and_simulations() {
+    local jobs_max=2
+    test_job DriverMatrixTests --no-parallel --filter "$drivers"
+    low_priority_job "50 seeds of each simulation" scripts/simulate.sh --seed 1 --seeds 50
+    wait_for_jobs 0
     job "the simulator detects injected bugs" scripts/simulate.sh --no-build --sabotage
+    job "the seeds that once found a bug" scripts/simulate.sh --no-build --regressions
 }
 
-exclusive_tests() { jobs_max=1 run_lab_tests < <(lab_tests | grep -E "$exclusive"); }
+link_tests() { jobs_max=1 run_lab_tests < <(lab_tests | grep -E "$exclusive" | grep -v "$drivers"); }
 
 chaos() { job "$1" "${@:2}" --no-build --seed "$seed"; } # name, command…
 
@@ -162,7 +171,8 @@ faults() {
     # On the disk, so that kills also hit servers that are waiting for a sync.
     root_job "faults under load" env -u WOLFSCALE_LAB_DIR scripts/chaos.sh --no-build --seed "$seed" --faults 17
     chaos "faults and administrators' mistakes" scripts/chaos.sh --acts --faults 16
-    chaos "faults of a bridge" scripts/chaos.sh bridge --faults 5 --only sourceKilled,targetFrozen,agentAKilled,linkHangs,donor
+    chaos "faults of a bridge" scripts/chaos.sh bridge --rest 40000 --faults 5 \
+        --only sourceKilled,targetFrozen,agentAKilled,linkHangs,donor
     chaos "faults during DDL" scripts/chaos.sh --definitions --switchovers --rest 100000 --faults 8
     root_job "faults of WAN links" scripts/chaos.sh --no-build --seed "$seed" --wan --faults 5
     if need_minio; then
@@ -190,8 +200,8 @@ remaining_server_tests() {
 slow_tier() {
     stage "build the previous release; install drivers and tools" prepare_slow_tests
     stage "release build; quickstart, topologies, upgrades, fuzzers" release_build_and_examples
-    stage "long simulations" long_simulations
-    stage "real servers: drivers and emulated links" exclusive_tests
+    stage "client drivers; long simulations" drivers_and_simulations
+    stage "real servers: emulated links" link_tests
     stage "real servers: faults and all other tests" remaining_server_tests
     lab_tests | grep -vE "$quick" | require_results
 }
@@ -215,7 +225,7 @@ selected_tests() {
         test_job "module tests" --filter "$filter" --skip '^LabTests\.' --skip 'Benchmarks/'
     fi
     run_lab_tests < <(lab_tests | grep -vE "$exclusive")
-    exclusive_tests
+    jobs_max=1 run_lab_tests < <(lab_tests | grep -E "$exclusive")
 }
 
 tests_in_tree() {

@@ -37,10 +37,12 @@ need_server_packages() { need_packages "${server_packages[@]}"; }
 # Debian keeps mariadbd in a folder that only root's PATH has.
 [[ :$PATH: = *:/usr/sbin:* ]] || PATH=$PATH:/usr/sbin
 
-# The optimised build, for packages and measurements.
+# The optimised build, for packages and measurements. CI leaves out debug information, which takes a seventh of the time.
+optimised=(-c release)
+[ -z "${CI:-}" ] || optimised+=(-debug-info-format none)
 build() {
     say "building (release; the first time takes ten minutes or more)"
-    swift build --package-path "$root" -c release "$@" 2>&1 | show_progress
+    swift build --package-path "$root" "${optimised[@]}" "$@" 2>&1 | show_progress
     return "${PIPESTATUS[0]}"
 }
 

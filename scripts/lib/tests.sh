@@ -104,6 +104,9 @@ wait_for_jobs() {
 # job NAME COMMAND…: starts the command when a slot is free. It counts as one test.
 job() { start_job command "$@"; }
 
+# low_priority_job NAME COMMAND…: a job that yields the cores to others. With autogroup scheduling, `nice` only counts within a session.
+low_priority_job() { job "$1" sh -c 'echo 19 2>/dev/null >/proc/self/autogroup; exec nice -n 19 "$@"' - "${@:2}"; }
+
 # test_job NAME OPTION…: the same for the Swift tests that the options select. Each of them is counted.
 test_job() { start_job tests "$1" "${test_program[@]:?}" "${@:2}"; }
 
