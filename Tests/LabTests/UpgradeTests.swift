@@ -7,7 +7,11 @@ import Testing
 extension LabTests {
     /// `wolfscale upgrade next` on every host, after the packages of another release were installed there.
     @Suite struct UpgradeTests {
-        private struct Plan: Decodable { var next: String? }
+        private struct Plan: Decodable {
+            struct Host: Decodable { var steps: [String] }
+            var next: String?
+            var hosts: [Host]
+        }
 
         /// Two things that are not of this release: the version that the server states, and the system tables of one host.
         @Test func aClusterIsUpgradedHostByHostWhileWritesGoOn() throws {
@@ -30,10 +34,13 @@ extension LabTests {
                 let old = try #require(cluster.followers().first)
                 try "10.6.21-MariaDB".write(
                     toFile: old.dataDirectory + "/mariadb/mysql_upgrade_info", atomically: true, encoding: .utf8)
-                try Lab.eventually("the agents see what is installed") { try next(cluster, leader) != nil }
+                // Whose turn it is can change until every agent has reported its new release to all others.
+                try Lab.eventually("all agents see what is installed") {
+                    try cluster.nodes.allSatisfy { try plan(cluster, $0).hosts.allSatisfy { $0.steps == ["restart"] } }
+                }
 
                 var order: [String] = []
-                while let id = try next(cluster, leader) {
+                while let id = try plan(cluster, leader).next {
                     let node = try #require(cluster.nodes.first { $0.id == id })
                     if order.isEmpty { try interrupt(node) }
                     let output = try cluster.command(node, ["upgrade", "next", "--yes"])
@@ -148,11 +155,10 @@ extension LabTests {
             }
         }
 
-        /// Whose turn it is, as `node` says.
-        private func next(_ cluster: LabCluster, _ node: LabNode) throws -> String? {
+        private func plan(_ cluster: LabCluster, _ node: LabNode) throws -> Plan {
             let output = try cluster.command(node, ["upgrade", "plan", "--json"])
             let json = try #require(output.split(separator: "\n").last { $0.hasPrefix("{") })
-            return try JSONDecoder().decode(Plan.self, from: Data(json.utf8)).next
+            return try JSONDecoder().decode(Plan.self, from: Data(json.utf8))
         }
 
         /// Somebody presses Ctrl-C on the way.
