@@ -25,19 +25,22 @@ extension LabTests {
             #expect(node.exitStatus == 0 && node.databasePID == nil)
         }
 
-        @Test func leavesTemporaryTablesOfOtherServersAlone() throws {
+        @Test func leavesTheFilesOfOtherServersAlone() throws {
             let cluster = try LabCluster(name: "neighbours")
             defer { cluster.remove() }
             let shared = cluster.folder + "/tmp"
             let table = shared + "/#sql-temptable-99-1-0.MAI"
             try FileManager.default.createDirectory(atPath: shared, withIntermediateDirectories: true)
             try "a neighbour's".write(toFile: table, atomically: true, encoding: .utf8)
+            let pamHelper = ["--format=%U, changed %z", "/usr/lib/mysql/plugin/auth_pam_tool_dir"]
+            let ownerBefore = try Lab.run("stat", pamHelper).output
             let node = try cluster.addNode()
             // This PATH has the real `mariadb-install-db`.
             let path = try #require(ProcessInfo.processInfo.environment["PATH"])
             try node.start(.bootstrap, environment: ["TMPDIR": shared, "PATH": path])
             _ = try cluster.waitUntilWritable()
             #expect(FileManager.default.fileExists(atPath: table))
+            #expect(try Lab.run("stat", pamHelper).output == ownerBefore)
         }
     }
 }

@@ -8,7 +8,7 @@ extension LabNode {
     public func attachDatabase(options: [String] = []) throws -> [String: [String]] {
         let server = folder + "/server"
         try FileManager.default.createDirectory(atPath: server, withIntermediateDirectories: true)
-        try Lab.installDatabase(at: server + "/data", ["--user=root", "--auth-root-authentication-method=socket"])
+        try Lab.installDatabase(at: server + "/data", ["--auth-root-authentication-method=socket"])
         let lines =
             [
                 "[mariadbd]", "user=root", "datadir=\(server)/data", "tmpdir=\(server)", "socket=\(server)/server.sock",

@@ -43,7 +43,7 @@ public final class MariaDBServer: Sendable {
         let server = MariaDBServer(id: id, directory: directory, port: try FreePort.take())
         do {
             try await run([
-                "env", "PATH=\(Lab.pathWithTemplates)", "mariadb-install-db", "--no-defaults", "--user=root",
+                "env", "PATH=\(Lab.pathWithTemplates)", "mariadb-install-db", "--no-defaults",
                 "--datadir=\(server.dataDirectory)", "--skip-test-db", "--auth-root-authentication-method=normal",
                 "--innodb-log-file-size=64M", "--skip-name-resolve",
             ])

@@ -43,10 +43,7 @@ public final class NativeServer {
         }
         try Lab.installDatabase(
             at: folder + "/data",
-            [
-                "--user=\(NSUserName())", "--auth-root-authentication-method=socket",
-                "--auth-root-socket-user=\(NSUserName())",
-            ])
+            ["--auth-root-authentication-method=socket", "--auth-root-socket-user=\(NSUserName())"])
     }
 
     public func start() throws {

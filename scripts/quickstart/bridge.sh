@@ -139,7 +139,7 @@ for site in "${sites[@]}"; do
     for node in 1 2 3; do write_option_file "$site" $node; done
     peer_port[$site]=$(free_port) wan_port[$site]=$(free_port) http_port[$site]=$(free_port) proxy_port[$site]=$(free_port)
 done
-mariadb-install-db --no-defaults --user="$(id -un)" --datadir="$dir/frankfurt/1/data" --tmpdir="$dir/frankfurt/1" --skip-test-db \
+mariadb-install-db --no-defaults --datadir="$dir/frankfurt/1/data" --tmpdir="$dir/frankfurt/1" --skip-test-db \
     --skip-name-resolve --auth-root-authentication-method=normal --innodb-log-file-size=16M >"$dir/install.log" 2>&1
 cp -a "$dir/frankfurt/1/data" "$dir/paris/1/data"
 starting=()

@@ -130,7 +130,7 @@ stop() { # site, node
 }
 for name in a b; do
     for node in 1 2 3; do mkdir -p "$dir/$name/$node/conf.d"; done
-    "$(program $name mariadb-install-db)" --no-defaults --user=root --datadir="$dir/$name/1/data" --skip-test-db \
+    "$(program $name mariadb-install-db)" --no-defaults --datadir="$dir/$name/1/data" --skip-test-db \
         --tmpdir="$dir/$name/1" --auth-root-authentication-method=normal --innodb-log-file-size=48M >/dev/null
     node_of $name 1 --wsrep-new-cluster
     sql $name 1 "CREATE USER root@'%' IDENTIFIED BY 'secret'; GRANT ALL PRIVILEGES ON *.* TO root@'%' WITH GRANT OPTION"

@@ -32,7 +32,8 @@ package struct DataDirectoryInstaller {
             "--tmpdir=\(temporary)",
             "--skip-test-db", "--skip-name-resolve",
         ]
-        if let user = options.user { arguments.append("--user=\(user)") }
+        // Without `--rpm`, `--user` also takes over the host's PAM helper, which breaks PAM logins at other servers on the host.
+        if let user = options.user { arguments += ["--user=\(user)", "--rpm"] }
         try ManagedServer.run(try ManagedServer.find("mariadb-install-db"), arguments + Self.lasting(options.extra))
         if Self.needsTimeZones(options.value(of: "default_time_zone")) { try fillTimeZones() }
     }

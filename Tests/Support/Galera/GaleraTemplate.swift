@@ -36,10 +36,7 @@ enum GaleraTemplate {
         try FileManager.default.createDirectory(atPath: draft, withIntermediateDirectories: true)
         try Lab.installDatabase(
             at: draft + "/data",
-            [
-                "--user=root", "--auth-root-authentication-method=normal", "--innodb-log-file-size=16M",
-                "--skip-name-resolve",
-            ])
+            ["--auth-root-authentication-method=normal", "--innodb-log-file-size=16M", "--skip-name-resolve"])
         // Accounts first, outside the cluster and its binlog.
         let accounts = """
             CREATE USER '\(user)'@'%' IDENTIFIED BY '\(password)';
