@@ -170,7 +170,10 @@ extension LabTests {
                         SQLConfiguration(
                             address: .tcp(host: "127.0.0.1", port: port), user: "mover", password: "secret"))
                     Thread.detachNewThread {
-                        while writes.withLock({ $0 }), (try? privileged.query("UPDATE old.t SET id = id + 1")) != nil {}
+                        while writes.withLock({ $0 }), (try? privileged.query("UPDATE old.t SET id = id + 1")) != nil {
+                            // `import finish` waits until the cluster has caught up, so the writer must not outrun it.
+                            usleep(10_000)
+                        }
                     }
                     let written = try cluster.command(
                         node, ["import", "finish", "--yes", "--skip-comparison"], expecting: 1)
