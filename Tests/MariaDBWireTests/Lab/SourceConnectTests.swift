@@ -1,4 +1,5 @@
 import ClusterCore
+import Foundation
 import LabSupport
 import Logging
 import MariaDBWire
@@ -30,7 +31,7 @@ extension Lab {
                     """
                     CREATE USER plain IDENTIFIED BY 'pass word'; GRANT REPLICATION SLAVE ON *.* TO plain;
                     CREATE USER empty; GRANT REPLICATION SLAVE ON *.* TO empty;
-                    CREATE USER nobody IDENTIFIED BY 'x'
+                    CREATE USER weak IDENTIFIED BY 'x'
                     """)
                 let tcp = ServerAddress.tcp(host: "127.0.0.1", port: server.port)
                 for (address, user, password) in [
@@ -44,14 +45,18 @@ extension Lab {
                     try await capture.recorder.waitFor("0-1-1")
                     try await capture.close()
                 }
+                let own = NSUserName()
+                let account = "'\(own)'@localhost"
+                try await server.sql(
+                    "CREATE USER IF NOT EXISTS \(account); GRANT REPLICATION SLAVE ON *.* TO \(account)")
                 // As Debian and mariadb-install-db make root; the password method comes first and fails.
                 for method in ["unix_socket", "mysql_native_password USING 'invalid' OR unix_socket"] {
-                    try await server.sql("ALTER USER root@localhost IDENTIFIED VIA \(method)")
-                    try await Capture.open(server).close()
+                    try await server.sql("ALTER USER \(account) IDENTIFIED VIA \(method)")
+                    try await Capture.open(server) { $0.credentials = Credentials(user: own) }.close()
                 }
                 for (user, password, code) in [
                     ("plain", "wrong", BinlogSourceError.Code.authenticationRefused),
-                    ("missing", "", .authenticationRefused), ("nobody", "x", .privilegeMissing),
+                    ("missing", "", .authenticationRefused), ("weak", "x", .privilegeMissing),
                 ] {
                     let error = try await failure(server) {
                         $0.address = tcp
