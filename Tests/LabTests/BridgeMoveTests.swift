@@ -87,6 +87,10 @@ struct BridgeMoveTests {
             for id in 1...3 { try session.query("INSERT INTO appends VALUES (\(id), 'a', 'while the agent is away')") }
             // The node that the agent would ask first has only what comes from now on.
             let administrator = try used.administrator()
+            // Galera applies asynchronously, and a late row would land in the new binary log.
+            try Lab.eventually("it has applied the rows") {
+                try administrator.query("SELECT COUNT(*) FROM \(LabNode.schema).appends").scalar == "3"
+            }
             try administrator.query("FLUSH BINARY LOGS")
             let newest = try #require(try administrator.query("SHOW BINARY LOGS").rows.last?[0])
             try Lab.eventually("its old binary logs are gone") {
