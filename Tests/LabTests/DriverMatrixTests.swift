@@ -7,6 +7,9 @@ import Testing
 extension LabTests {
     /// Applications speak through drivers, which send settings, pings and cancellations by themselves. Each of them must see the same
     /// through a follower's proxy as at the leader's database.
+    ///
+    /// The reads that they cancel have two rows. MariaDB answers a cancelled `SELECT SLEEP(4)` of one row with an error or with 1,
+    /// depending on when the kill arrives.
     @Suite struct DriverMatrixTests {
         @Test(.needs(.drivers)) func everyDriverSeesOneServer() throws {
             try requireOneServer(DriverProgram.all().filter { !$0.isOptional })

@@ -237,7 +237,7 @@ int main(void) {
     item("procedure", c, "CALL two(5, @b)");
     item("procedure", c, "SELECT @b");
     large_packets(c);
-    cancel("SELECT SLEEP(4)");
+    cancel("SELECT SLEEP(4) FROM seq_1_to_2");
     cancel("UPDATE batch SET v = SLEEP(4) WHERE id = 1");
     ping(connect_with(NULL));
     for (int i = 0; i < 4; i++) reset(c, i % 2);

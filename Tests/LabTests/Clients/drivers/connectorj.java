@@ -121,7 +121,7 @@ class ConnectorJ {
         try (var s = c.createStatement()) {
             s.setQueryTimeout(1);
             item("setQueryTimeout", results(s, s.execute(sql)));
-            s.execute("SELECT SLEEP(5)");
+            s.execute("SELECT SLEEP(5) FROM seq_1_to_2");
         } catch (SQLException e) {
             item("setQueryTimeout", failure(e) + run(c, "SELECT (SELECT COUNT(*) FROM batch) AS rows_there, @@max_statement_time, @@sql_select_limit"));
         }
@@ -258,7 +258,7 @@ class ConnectorJ {
             procedures(c);
             largePackets(c);
         }
-        cancel("SELECT SLEEP(4)");
+        cancel("SELECT SLEEP(4) FROM seq_1_to_2");
         cancel("UPDATE batch SET v = SLEEP(4) WHERE id = 1");
         ping(connect());
         pool();

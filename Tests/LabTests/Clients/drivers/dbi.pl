@@ -75,7 +75,7 @@ sub cancel {
     $s->$result;
     item('cancel', ($s->err ? failure($s) : 'ran on') . (time - $start < 3 ? ' at once' : ' late'));
 }
-cancel('SELECT SLEEP(4)');
+cancel('SELECT SLEEP(4) FROM seq_1_to_2');
 cancel('UPDATE batch SET v = SLEEP(4) WHERE id = 1');
 
 $d = connect_with('');

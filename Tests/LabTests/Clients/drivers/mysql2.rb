@@ -70,7 +70,7 @@ def cancel(sql)
   run(killer, "KILL QUERY #{victim.thread_id}") until thread.join(0.05)
   item 'cancel', "#{result} #{Time.now - start < 3 ? 'at once' : 'late'}"
 end
-cancel 'SELECT SLEEP(4)'
+cancel 'SELECT SLEEP(4) FROM seq_1_to_2'
 cancel 'UPDATE batch SET v = SLEEP(4) WHERE id = 1'
 
 c = connect

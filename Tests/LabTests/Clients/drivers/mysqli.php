@@ -82,7 +82,7 @@ function cancel($sql) {
     $victim->reap_async_query();
     item('cancel', ($victim->errno ? 'ended' : 'ran on') . (microtime(true) - $start < 3 ? ' at once' : ' late'));
 }
-cancel('SELECT SLEEP(4)');
+cancel('SELECT SLEEP(4) FROM seq_1_to_2');
 cancel('UPDATE batch SET v = SLEEP(4) WHERE id = 1');
 
 $d = connect();

@@ -144,7 +144,7 @@ async function main() {
   item('large result', (await run(c, "SELECT REPEAT('x', 20000000) AS x")).length);
   item('timeout', await run(c, { sql: 'SELECT SLEEP(4)', timeout: 100 }));
   c.destroy();
-  await cancel('SELECT SLEEP(4)');
+  await cancel('SELECT SLEEP(4) FROM seq_1_to_2');
   await cancel('UPDATE batch SET v = SLEEP(4) WHERE id = 1');
   await ping(connect());
   await pool();

@@ -56,7 +56,7 @@ item('large parameter', run($d, 'SELECT LENGTH(?) AS length', str_repeat('x', 20
 item('large result', strlen(value($d, "REPEAT('x', 20000000)")));
 
 /** PDO cannot cancel a query; a time limit of the server does. */
-item('time limit', run($d, 'SET STATEMENT max_statement_time=0.1 FOR SELECT SLEEP(4)') . run($d, 'SELECT COUNT(*) FROM batch'));
+item('time limit', run($d, 'SET STATEMENT max_statement_time=0.1 FOR SELECT SLEEP(4) FROM seq_1_to_2') . run($d, 'SELECT COUNT(*) FROM batch'));
 
 $d = connect();
 run($d, 'SET wait_timeout = 1');

@@ -150,7 +150,7 @@ def cancelled(sql, own_id):
 
 
 for own_id in (True, False):
-    item("cancel a read", cancelled("SELECT SLEEP(4)", own_id))
+    item("cancel a read", cancelled("SELECT SLEEP(4) FROM seq_1_to_2", own_id))
     item("cancel a write", cancelled("UPDATE batch SET v = SLEEP(4) WHERE id = 1", own_id))
 
 run(c, "SET wait_timeout = 1")

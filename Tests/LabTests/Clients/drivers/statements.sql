@@ -23,7 +23,7 @@ SET STATEMENT max_statement_time=10 FOR SELECT COUNT(*) FROM s
 SET STATEMENT foreign_key_checks=0, sql_select_limit=1 FOR UPDATE s SET n = 1 WHERE id = 1
 SELECT (SELECT COUNT(*) FROM s) AS rows_there, @@foreign_key_checks, @@max_statement_time, @@sql_select_limit
 SELECT id FROM s
-SET STATEMENT max_statement_time=0.05 FOR SELECT SLEEP(5)
+SET STATEMENT max_statement_time=0.05 FOR SELECT SLEEP(5) FROM seq_1_to_2
 SELECT id FROM s ORDER BY id
 
 -- The first statements of Rails, Django, Laravel, Rust's sqlx, Connector/J and Hibernate
