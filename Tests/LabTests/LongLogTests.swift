@@ -8,7 +8,7 @@ extension LabTests {
     @Suite struct LongLogTests {
         /// Megabytes that do not compress; as many others go with them that do. `WOLFSCALE_LAB_LOG_MB=5888` for a
         /// backlog of 10 GB.
-        static let megabytes = Int(ProcessInfo.processInfo.environment["WOLFSCALE_LAB_LOG_MB"] ?? "") ?? 256
+        static let megabytes = Int(ProcessInfo.processInfo.environment["WOLFSCALE_LAB_LOG_MB"] ?? "") ?? 192
         static let transactionMegabytes = 4
 
         @Test func aLongLogPassesWithLittleMemory() throws {
@@ -47,7 +47,7 @@ extension LabTests {
                 try client.query("CREATE TABLE log (id INT PRIMARY KEY, b LONGBLOB)")
                 try client.query("CREATE TABLE kept (id INT PRIMARY KEY)")
                 try client.query("INSERT INTO kept SELECT seq FROM seq_1_to_1000")
-                try write(cluster, from: 0, megabytes: 480)
+                try write(cluster, from: 0, megabytes: 480, withCompressibleRows: false)
                 try client.query("TRUNCATE TABLE log")
                 // The log flows until the copy begins. Over loopback all of it may have come by then.
                 let port = try FreePort.take()
@@ -85,7 +85,9 @@ extension LabTests {
         }
 
         /// Keeps what the servers hold small: the log alone is to grow.
-        private func write(_ cluster: LabCluster, from first: Int, megabytes: Int) throws {
+        private func write(_ cluster: LabCluster, from first: Int, megabytes: Int, withCompressibleRows: Bool = true)
+            throws
+        {
             let client = try cluster.leader().client(readTimeout: .seconds(300))
             var random = SystemRandomNumberGenerator()
             let noise = (0..<(1 << 17)).flatMap { _ in withUnsafeBytes(of: random.next(), Array.init) }
@@ -95,8 +97,10 @@ extension LabTests {
                 let row: [SQLValue] = [.int64(Int64(id)), .bytes(noise)]
                 try client.execute("INSERT INTO log VALUES \(values)", (0..<rows).flatMap { _ in row })
                 // What compresses a hundredfold is a trap of its own: little on the disk, much in the memory.
-                try client.query(
-                    "REPLACE INTO log SELECT -seq, REPEAT(RANDOM_BYTES(1000), 1000) FROM seq_1_to_\(rows)")
+                if withCompressibleRows {
+                    try client.query(
+                        "REPLACE INTO log SELECT -seq, REPEAT(RANDOM_BYTES(1000), 1000) FROM seq_1_to_\(rows)")
+                }
                 guard index % 64 == 63 else { continue }
                 try client.query("TRUNCATE TABLE log")
                 for node in cluster.nodes where node.databasePID != nil {

@@ -7,32 +7,57 @@ import Testing
 
 /// Events taken apart by columns, and put together again.
 @Suite struct EventColumnsTests {
-    /// Splits runs and joins them again; `change` may damage what goes over the wire.
-    private func roundTrip(
-        _ runs: [ByteBuffer], recent: RecentLayouts? = nil,
-        change: (inout ByteBuffer, inout ByteBuffer) -> Void = { _, _ in }
-    ) -> (restored: [ByteBuffer?], streamBytes: Int) {
-        let splitter = EventSplitter(recent: recent)
-        var skeleton = ByteBuffer()
-        let taken = runs.map { splitter.split($0, to: &skeleton) }
-        var streams = EventFactory.concatenated(splitter.streams())
-        let streamBytes = streams.readableBytes
-        change(&skeleton, &streams)
-        guard let joiner = EventJoiner(streams) else { return (runs.map { _ in nil }, streamBytes) }
-        var restored: [ByteBuffer?] = []
-        for (run, taken) in zip(runs, taken) {
-            var output = ByteBuffer()
-            guard taken else {
-                restored.append(run)
-                continue
-            }
-            guard joiner.join(run.readableBytes, from: &skeleton, to: &output) else {
-                restored.append(nil)
-                break
-            }
-            restored.append(output)
+    /// Runs of events as they go over the wire.
+    private struct Split {
+        let runs: [ByteBuffer]
+        let taken: [Bool]
+        var skeleton: ByteBuffer
+        var streams: ByteBuffer
+
+        init(_ runs: [ByteBuffer], recent: RecentLayouts? = nil) {
+            let splitter = EventSplitter(recent: recent)
+            var skeleton = ByteBuffer()
+            self.runs = runs
+            taken = runs.map { splitter.split($0, to: &skeleton) }
+            self.skeleton = skeleton
+            streams = EventFactory.concatenated(splitter.streams())
         }
-        return (restored, streamBytes)
+
+        func joined() -> [ByteBuffer?] {
+            guard let joiner = EventJoiner(streams) else { return runs.map { _ in nil } }
+            var skeleton = skeleton
+            var restored: [ByteBuffer?] = []
+            for (run, taken) in zip(runs, taken) {
+                var output = ByteBuffer()
+                guard !taken || joiner.join(run.readableBytes, from: &skeleton, to: &output) else {
+                    return restored + [nil]
+                }
+                restored.append(taken ? output : run)
+            }
+            return restored
+        }
+
+        func damaged(_ random: inout SplitMix64) -> Split {
+            var copy = self
+            for _ in 0..<Int.random(in: 1...6, using: &random) {
+                let length = copy.streams.readableBytes
+                switch Int.random(in: 0..<4, using: &random) {
+                case 0: RandomRows.damage(&copy.skeleton, within: skeleton.readableBytes, &random)
+                case 1: RandomRows.damage(&copy.streams, within: length, &random)
+                // The directory, at the front of the streams, is the most delicate.
+                case 2: RandomRows.damage(&copy.streams, within: min(80, length), &random)
+                default: copy.streams.moveWriterIndex(to: Int.random(in: 0...length, using: &random))
+                }
+            }
+            return copy
+        }
+    }
+
+    private func roundTrip(_ runs: [ByteBuffer], recent: RecentLayouts? = nil)
+        -> (restored: [ByteBuffer?], streamBytes: Int)
+    {
+        let split = Split(runs, recent: recent)
+        return (split.joined(), split.streams.readableBytes)
     }
 
     @Test func eventsOfARealServerComeBack() {
@@ -56,24 +81,13 @@ import Testing
     }
 
     /// What comes from a wire may be anything: nothing traps, and no more comes out than was promised.
-    @Test(arguments: Fuzz.seeds(2_000)) func damagedStreamsNeverTrap(seed: UInt64) {
+    @Test(arguments: Fuzz.seeds(200)) func damagedStreamsNeverTrap(seed: UInt64) {
         var random = SplitMix64(seed: seed)
-        let runs = RandomRows.runs(&random)
-        let (restored, _) = roundTrip(runs) { skeleton, streams in
-            for _ in 0..<Int.random(in: 1...6, using: &random) {
-                // The directory, at the front of the streams, is the most delicate.
-                switch Int.random(in: 0..<4, using: &random) {
-                case 0: RandomRows.damage(&skeleton, within: skeleton.readableBytes, &random)
-                case 1: RandomRows.damage(&streams, within: streams.readableBytes, &random)
-                case 2: RandomRows.damage(&streams, within: min(80, streams.readableBytes), &random)
-                default:
-                    streams = streams.getSlice(
-                        at: streams.readerIndex, length: Int.random(in: 0...streams.readableBytes, using: &random))!
-                }
+        let split = Split(RandomRows.runs(&random))
+        for _ in 0..<10 {
+            for (run, restored) in zip(split.runs, split.damaged(&random).joined()) where restored != nil {
+                #expect(restored?.readableBytes == run.readableBytes, "seed \(seed)")
             }
-        }
-        for (run, restored) in zip(runs, restored) where restored != nil {
-            #expect(restored?.readableBytes == run.readableBytes, "seed \(seed)")
         }
     }
 

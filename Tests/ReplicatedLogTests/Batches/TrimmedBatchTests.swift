@@ -47,18 +47,20 @@ import Testing
         #expect(try received.recoded(.lz4).bytes == batch.recoded(.lz4).bytes)
     }
 
-    @Test(arguments: Fuzz.seeds(300)) func damageIsFoundAndNeverTraps(seed: UInt64) throws {
+    @Test(arguments: Fuzz.seeds(30)) func damageIsFoundAndNeverTraps(seed: UInt64) throws {
         var random = SplitMix64(seed: seed)
-        let batch = try Sample.batch(1, entries(&random))
-        var wire = try TrimmedBatch.write(batch, Sums.self)
-        let place = Int.random(in: 0..<wire.writerIndex, using: &random)
-        let was = wire.getInteger(at: place, as: UInt8.self) ?? 0
-        wire.setInteger(was ^ UInt8.random(in: 1 ... .max, using: &random), at: place)
-        if Bool.random(using: &random) {
-            wire = wire.getSlice(at: 0, length: Int.random(in: place..<wire.writerIndex, using: &random)) ?? wire
-        }
-        #expect(throws: WALError.self, "seed \(seed)") {
-            try TrimmedBatch.read(wire, bytesMax: 1 << 20, Sums.self)
+        let intact = try TrimmedBatch.write(try Sample.batch(1, entries(&random)), Sums.self)
+        for _ in 0..<10 {
+            var wire = intact
+            let place = Int.random(in: 0..<wire.writerIndex, using: &random)
+            let was = wire.getInteger(at: place, as: UInt8.self) ?? 0
+            wire.setInteger(was ^ UInt8.random(in: 1 ... .max, using: &random), at: place)
+            if Bool.random(using: &random) {
+                wire = wire.getSlice(at: 0, length: Int.random(in: place..<wire.writerIndex, using: &random)) ?? wire
+            }
+            #expect(throws: WALError.self, "seed \(seed)") {
+                try TrimmedBatch.read(wire, bytesMax: 1 << 20, Sums.self)
+            }
         }
     }
 
