@@ -36,8 +36,11 @@ quick="[./]($quick)[/(]"
 # These measure time or traffic, or run many programs of their own, so no other test with servers runs beside them.
 drivers=/DriverMatrixTests/
 exclusive="$drivers|/(PacketWANTests/|TCPRelayTests/|theLogCrossesOnce)"
-# These test commands, messages and pages, which optimisation does not change. They use the quick build, while the release build runs.
-beside_build='/(BadInputTests|ConsolePageTests|ServiceTests|StoryTests|UpgradeTests)/'
+# These test commands, messages and pages, or mostly wait for Galera. They use the quick build, while the release build runs.
+beside_build='/(BadInputTests/|ConsolePageTests/|ServiceTests/|StoryTests/|UpgradeTests/|aSiteThatWasSetBack|whatStopsTheApplier'
+beside_build+='|theNewPrimarySiteStaysOpen|withAWitnessTheOtherSite)'
+# These take a minute or more, so they start before the others.
+longest='/(ImportTests|LongLogTests|PrivilegedClientTests|SelfHealingTests|ServerOptionsTests|VerificationTests)/|Bridge'
 # The latest commit in Tests/Fixtures. The rolling upgrade starts from it.
 previous_release=653148e
 upgrade=agentsOfAnEarlierReleaseAreReplacedWhileWritesGoOn
@@ -148,17 +151,16 @@ release_build_and_examples() {
     use_release_agent
 }
 
-# The drivers mostly wait, so the simulator is built and runs beside them, at low priority.
-drivers_and_simulations() {
-    local jobs_max=2
-    test_job DriverMatrixTests --no-parallel --filter "$drivers"
+simulations() {
     low_priority_job "50 seeds of each simulation" scripts/simulate.sh --seed 1 --seeds 50
-    wait_for_jobs 0
-    job "the simulator detects injected bugs" scripts/simulate.sh --no-build --sabotage
-    job "the seeds that once found a bug" scripts/simulate.sh --no-build --regressions
+    low_priority_job "the simulator detects injected bugs" scripts/simulate.sh --no-build --sabotage
+    low_priority_job "the seeds that once found a bug" scripts/simulate.sh --no-build --regressions
 }
 
-link_tests() { jobs_max=1 run_lab_tests < <(lab_tests | grep -E "$exclusive" | grep -v "$drivers"); }
+exclusive_tests() {
+    test_job DriverMatrixTests --no-parallel --filter "$drivers"
+    run_lab_tests < <(lab_tests | grep -E "$exclusive" | grep -v "$drivers")
+}
 
 chaos() { job "$1" "${@:2}" --no-build --seed "$seed"; } # name, command…
 
@@ -188,20 +190,21 @@ examples() {
     job "topology galera-bridge" topologies/galera-bridge/run-local.sh --demo --no-build
     job "topology standard-ha" topologies/standard-ha/run-local.sh --demo --no-build
     root_job "topology remote-follower" topologies/remote-follower/run-local.sh --demo --no-build
-    job "alert rules" promtool test rules dashboards/alerts.test.yml
+    job "alert rules" promtool test rules dashboards/alerts*.test.yml
 }
 
 # One stage, the longest jobs first, so that no slot stays empty until the end.
 remaining_server_tests() {
     faults
-    run_lab_tests < <(lab_tests | grep -vE "$quick|$exclusive|$beside_build")
+    run_lab_tests < <(lab_tests | grep -vE "$quick|$exclusive|$beside_build" | grep -E "$longest")
+    run_lab_tests < <(lab_tests | grep -vE "$quick|$exclusive|$beside_build|$longest")
 }
 
 slow_tier() {
     stage "build the previous release; install drivers and tools" prepare_slow_tests
     stage "release build; quickstart, topologies, upgrades, fuzzers" release_build_and_examples
-    stage "client drivers; long simulations" drivers_and_simulations
-    stage "real servers: emulated links" link_tests
+    # The exclusive tests mostly wait, so the simulator is built and runs beside them.
+    stage "client drivers, emulated links; long simulations" side_by_side exclusive_tests simulations
     stage "real servers: faults and all other tests" remaining_server_tests
     lab_tests | grep -vE "$quick" | require_results
 }

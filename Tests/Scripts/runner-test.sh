@@ -40,3 +40,5 @@ expect 1 "1 passed, 1 failed, 0 skipped" '' eval 'record passed a; printf "a\nb\
 expect 0 "0 passed, 0 failed, 1 skipped" '' test_job name 0 testSkipped "needs a unicorn"
 expect 1 "0 passed, 1 failed, 0 skipped" true test_job name 0 testSkipped "needs a unicorn"
 expect 0 "0 passed, 0 failed, 1 skipped" true test_job name 0 testSkipped "needs the git history"
+expect 1 "2 passed, 1 failed, 0 skipped" '' eval 'a() { job a true; job b false; }; c() { job c true; }; side_by_side a c'
+expect 1 "0 passed, 1 failed, 0 skipped" '' side_by_side true false

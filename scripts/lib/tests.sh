@@ -101,6 +101,24 @@ wait_for_jobs() {
     done
 }
 
+# side_by_side FUNCTION…: runs the functions at the same time, and the jobs of each one after another.
+side_by_side() {
+    local lane lanes=()
+    for lane in "$@"; do
+        run_lane "$lane" &
+        lanes+=($!)
+        # Each job needs a number of its own, for its folder.
+        job_count=$((job_count + 100))
+    done
+    for lane in "${lanes[@]}"; do wait "$lane"; done
+}
+
+run_lane() {
+    local jobs_max=1 running=()
+    "$1"
+    wait_for_jobs 0
+}
+
 # job NAME COMMAND…: starts the command when a slot is free. It counts as one test.
 job() { start_job command "$@"; }
 
