@@ -48,6 +48,8 @@ build() {
 
 # Unoptimised, but module by module as in a release build: from scratch, that takes half the time of `swift build`.
 unoptimised=(-c release -debug-info-format none -Xswiftc -Onone -Xcc -O0 -Xswiftc -enable-testing)
+# By default a second compiler process writes each module's interface, which takes a fifth of the processor time or more.
+unoptimised+=(-Xswiftc -no-emit-module-separately-wmo)
 
 # The build that the quickstart and the tests share. Its options differ from those of `swift build`, so it has its own folder.
 quick_build=$root/.build-quick/release
