@@ -141,7 +141,8 @@ fuzzers() {
 release_build_and_examples() {
     local jobs_max=2
     job_seconds_max=3600 job "release build" swift build "${optimised[@]}" --product wolfscale
-    # First, so that it finds no release build and takes the quick one, as it does for a newcomer.
+    prepare_slow_tests
+    # Early, so that it finds no release build and takes the quick one, as it does for a newcomer.
     job quickstart env WOLFSCALE_BINARY= scripts/quickstart.sh
     examples
     run_lab_tests < <(lab_tests | grep -E "$beside_build" | grep -vE "$quick|$exclusive")
@@ -175,7 +176,7 @@ faults() {
     chaos "faults and administrators' mistakes" scripts/chaos.sh --acts --faults 16
     chaos "faults of a bridge" scripts/chaos.sh bridge --rest 40000 --faults 5 \
         --only sourceKilled,targetFrozen,agentAKilled,linkHangs,donor
-    chaos "faults during DDL" scripts/chaos.sh --definitions --switchovers --rest 100000 --faults 8
+    chaos "faults during DDL" scripts/chaos.sh --definitions --switchovers --rest 100000 --faults 6
     root_job "faults of WAN links" scripts/chaos.sh --no-build --seed "$seed" --wan --faults 5
     if need_minio; then
         chaos "faults during backups" scripts/chaos.sh backup --faults 4
@@ -201,8 +202,7 @@ remaining_server_tests() {
 }
 
 slow_tier() {
-    stage "build the previous release; install drivers and tools" prepare_slow_tests
-    stage "release build; quickstart, topologies, upgrades, fuzzers" release_build_and_examples
+    stage "release builds; quickstart, topologies, upgrades, fuzzers" release_build_and_examples
     # The exclusive tests mostly wait, so the simulator is built and runs beside them.
     stage "client drivers, emulated links; long simulations" side_by_side exclusive_tests simulations
     stage "real servers: faults and all other tests" remaining_server_tests

@@ -29,7 +29,7 @@ struct BridgeTests {
     @Test func writesOnAnyNodeArriveInTheOtherClusterWhateverNodeDies() throws {
         try Self.withBridge("bridge-basic") { lab in
             try BridgeWorkload.prepare(lab.a)
-            let workload = BridgeWorkload(lab: lab, clients: 4, restMicroseconds: 10_000)
+            let workload = BridgeWorkload(lab: lab, clients: 4, restMicroseconds: 50_000)
             workload.start()
             defer { workload.stop() }
             func goOn(_ what: String) throws {

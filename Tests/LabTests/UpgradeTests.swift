@@ -92,7 +92,7 @@ extension LabTests {
                 try Lab.eventually("every member has the token") {
                     cluster.nodes.allSatisfy { cluster.tail($0, lines: 1_000).contains("has a new token: old") }
                 }
-                let workload = Workload(cluster: cluster, clients: 3, route: .proxies, restMicroseconds: 5_000)
+                let workload = Workload(cluster: cluster, clients: 3, route: .proxies, restMicroseconds: 100_000)
                 workload.start()
                 defer { workload.stop() }
                 for node in cluster.nodes.reversed() {
@@ -112,7 +112,7 @@ extension LabTests {
                 try cluster.requireEqual()
                 let verdict = try workload.check(cluster.leader())
                 print("during the upgrade: \(verdict)")
-                #expect(verdict.isClean)
+                #expect(verdict.isClean && verdict.acknowledged > 20)
                 try cluster.command(cluster.nodes[0], ["backup", "check", "--directory", cluster.folder + "/check"])
             }
         }

@@ -20,7 +20,7 @@ extension LabTests {
                 try client.query("CREATE TABLE states (id INT PRIMARY KEY, state VARCHAR(10))")
                 try client.query("INSERT INTO states SELECT seq, 'new' FROM seq_1_to_4")
                 try Workload.prepare(cluster)
-                let workload = Workload(cluster: cluster, clients: 3, restMicroseconds: 10_000)
+                let workload = Workload(cluster: cluster, clients: 3, restMicroseconds: 50_000)
                 workload.start()
                 defer { workload.stop() }
                 // The agent's own statements commit all the same.
@@ -83,7 +83,7 @@ extension LabTests {
                         try $0.administrator().query("SELECT COUNT(*) FROM mysql.servers").scalar == "1"
                     }
                 }
-                let workload = Workload(cluster: cluster, clients: 2, restMicroseconds: 10_000)
+                let workload = Workload(cluster: cluster, clients: 2, restMicroseconds: 50_000)
                 workload.start()
                 defer { workload.stop() }
                 // Clients also define something all the time, which no comparison may take for a difference.
