@@ -31,7 +31,7 @@ package struct BridgeAssembly {
         let login = try Self.login(configuration)
         let address = try relayAddress(port: relayServer.localPort)
         let settings = BridgeDriver.Settings(
-            number: identity.number, relayAddress: (address.host, address.port), login: login,
+            number: identity.number, login: login,
             fragmentBytesMax: configuration.wal.maxFragmentKB << 10,
             orphanDirectory: configuration.node.dataDirectory + "/orphans",
             findings: { [configuration] in
@@ -41,7 +41,8 @@ package struct BridgeAssembly {
         return BridgeDriver(
             site: GaleraSite(configuration, login: login, logger: logger),
             capture: BridgeCapture(consensus: consensus, configuration: configuration, logger: logger),
-            consensus: consensus, relay: relay, grant: RelayGrant(server: relayServer), threads: threads,
+            consensus: consensus, relay: relay, grant: RelayGrant(server: relayServer, address: address),
+            threads: threads,
             settings: settings, logger: logger)
     }
 

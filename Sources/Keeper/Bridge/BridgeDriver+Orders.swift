@@ -201,12 +201,7 @@ extension BridgeDriver {
             )
         }
         holder = endpoint.id
-        let login = grant.grant()
-        try await ChannelControl.start(
-            at: endpoint, from: start, slavePosition: seen.slavePosition,
-            ChannelControl.Primary(
-                host: settings.relayAddress.host, port: settings.relayAddress.port, user: login.user,
-                password: login.password))
+        try await ChannelControl.start(at: endpoint, from: start, slavePosition: seen.slavePosition, grant.grant())
     }
 
     func awaitApplied(at endpoint: SiteEndpoint, through lsn: LSN) async throws {
@@ -257,13 +252,9 @@ extension BridgeDriver {
         start.advance(to: GTIDPosition(present.gtids.filter { !known.contains($0.domain) }))
         try await continueCount(at: endpoint, seen, after: logged)
         try await capture.attach(
-            BinlogSource.Configuration(
-                address: .tcp(host: endpoint.host, port: endpoint.port),
-                credentials: Credentials(user: settings.login.user, password: settings.login.password ?? ""),
-                serverID: settings.replicaServerID, start: start, semiSync: false,
-                fragmentBytesMax: settings.fragmentBytesMax, heartbeat: .milliseconds(500),
-                // A firewall may have forgotten the connection. Finding the start in a large file takes a while.
-                silenceMax: .seconds(60), connectTimeout: .seconds(3), logger: logger),
+            settings.login.binlogSource(
+                host: endpoint.host, port: endpoint.port, serverID: settings.replicaServerID, start: start,
+                fragmentBytesMax: settings.fragmentBytesMax, logger: logger),
             logged: logged, domains: BridgeCapture.Domains(own: identity.domain, foreign: otherDomains))
         return nil
     }

@@ -72,8 +72,6 @@ package final class BridgeDriver {
 
     struct Settings: Sendable {
         var number: NodeNumber
-        /// Where the nodes reach the relay.
-        var relayAddress: (host: String, port: Int)
         var login: SQLLogin
         var fragmentBytesMax: Int
         var orphanDirectory: String

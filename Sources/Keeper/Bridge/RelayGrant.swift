@@ -1,15 +1,21 @@
 import ClusterCore
 import MariaDBWire
 import NodeRuntime
+import WANLink
 
 /// Who may fetch the log from the relay: at most one channel at a time. Each start of a channel makes a new login and ends the one
 /// before, so a node that held the channel earlier gets nothing any more, whatever it still believes. (B1)
 @NodeLoop
 final class RelayGrant {
     let server: BinlogServer
+    /// Where the Galera nodes reach the relay.
+    private let address: PeerAddress
     private var count: UInt64 = 0
 
-    init(server: BinlogServer) { self.server = server }
+    init(server: BinlogServer, address: PeerAddress) {
+        self.server = server
+        self.address = address
+    }
 
     /// Ends what was granted: nobody can log in.
     func revoke() {
@@ -18,9 +24,11 @@ final class RelayGrant {
     }
 
     /// The login for the next channel.
-    func grant() -> Credentials {
+    func grant() -> ChannelControl.Primary {
         revoke()
-        return server.credentials
+        let login = server.credentials
+        return ChannelControl.Primary(
+            host: address.host, port: address.port, user: login.user, password: login.password)
     }
 
     private func makeCredentials() -> Credentials {

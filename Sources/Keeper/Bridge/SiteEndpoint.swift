@@ -70,23 +70,6 @@ package final class SiteEndpoint {
     }
 }
 
-/// The account with which the agent logs in to Galera nodes.
-package struct SQLLogin: Sendable {
-    package var user: String
-    package var password: String?
-
-    package init(user: String, password: String? = nil) {
-        self.user = user
-        self.password = password
-    }
-
-    package func configuration(host: String, port: Int, initStatements: [String]) -> SQLConfiguration {
-        SQLConfiguration(
-            address: .tcp(host: host, port: port), user: user, password: password, connectTimeout: .seconds(1),
-            initStatements: initStatements)
-    }
-}
-
 /// Keeps every agent from feeding half a copy.
 enum ReloadMark {
     static let unfinished =
