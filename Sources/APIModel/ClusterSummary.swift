@@ -46,7 +46,9 @@ extension ClusterStatus {
         let source = leader.siteName
         if leader.state == .offline { return "No contact with \(source), which takes the writes: nothing new arrives." }
         if leader.writable == false { return "No writes: applications cannot write at \(source), the primary site." }
-        if !leader.isHealthy { return "Degraded: applications write at \(source), but nothing crosses the bridge." }
+        if !leader.isHealthy {
+            return "Degraded: applications write at \(source), but not all writes cross the bridge."
+        }
         if let late = members.first(where: { $0.role.hasDatabase && !$0.isHealthy }) {
             return "Degraded: applications write at \(source), but \(late.siteName) does not follow."
         }

@@ -315,38 +315,6 @@ struct BridgeTests {
         }
     }
 
-    @Test func withAWitnessTheOtherSiteTakesOverByItself() throws {
-        // Patient, so that site A does not lose the lead before its agent is killed.
-        try Self.withBridge("bridge-witness", witness: true, settings: LabCluster.patientElections) { lab in
-            try BridgeWorkload.prepare(lab.a)
-            try lab.waitUntilEqualPositions(from: lab.a)
-            lab.agentA.endAgent(SIGKILL)
-            // Nobody captures this any more.
-            let session = try lab.a.nodes[0].client()
-            for id in 1...3 { try session.query("INSERT INTO appends VALUES (\(id), 'a1', 'only at A')") }
-            try lab.waitUntil(lab.agentB, is: "primary")
-            try lab.b.nodes[0].client().query("INSERT INTO appends VALUES (100, 'b1', 'at B')")
-            try lab.agentA.start(.again)
-            try lab.waitUntil(lab.agentA, is: "diverged")
-            try Lab.eventually("its nodes take no writes") {
-                try session.query("SELECT @@read_only").scalar == "1"
-            }
-            try Lab.eventually("the orphans are exported") {
-                (try lab.status(lab.agentA)["orphans"] as? [[String: Any]])?.first?["transactions"] as? Int == 3
-            }
-            // Dealt with by hand: undone here, as an administrator, and said so.
-            try lab.a.nodes[0].administrator().query("DELETE FROM \(LabNode.schema).appends WHERE id <= 3")
-            try Lab.eventually("they are accepted") {
-                let answer = try lab.agentA.http("POST", "/bridge/retry", body: "{\"accept_orphans\":true}")
-                guard answer.status == 200 else { throw LabError(String(decoding: answer.body, as: UTF8.self)) }
-                return true
-            }
-            try lab.waitUntil(lab.agentA, is: "replica")
-            try lab.waitUntilEqualPositions(from: lab.b)
-            try lab.requireEqual()
-        }
-    }
-
     /// Restored from an older backup, or all hosts crashed and the last commits were not on their disks.
     @Test func aSiteThatWasSetBackIsFoundOutOnEitherSide() throws {
         try Self.withBridge("bridge-setback") { lab in

@@ -27,7 +27,12 @@ struct InjectedBug: Sendable {
                 _ = try SimulatedSystem.runBridges(seed: $0, sabotage: bug)
             }
         }
-        return logs + databases + proxy + bridges
+        let leases = LeaseSabotage.allCases.map { bug in
+            InjectedBug(name: "leases: \(bug)", seeds: Array(1...100)) {
+                _ = try SimulatedSystem.runLeases(seed: $0, sabotage: bug)
+            }
+        }
+        return logs + databases + proxy + bridges + leases
     }
 
     static func areAllDetected() async -> Bool {

@@ -12,6 +12,8 @@ enum SimulatedSystem: String, CaseIterable, Sendable {
     case proxy
     /// Bridges between two Galera sites.
     case bridges
+    /// The lease of a bridge with a witness.
+    case leases
 
     /// Runs one seed, and throws if an invariant is violated.
     ///
@@ -25,6 +27,7 @@ enum SimulatedSystem: String, CaseIterable, Sendable {
         case .restarts: "\(try Self.runDatabases(seed: seed, restarts: true, tracing: tracing))"
         case .proxy: "\(try await Self.runProxy(seed: seed, tracing: tracing))"
         case .bridges: "\(try Self.runBridges(seed: seed))"
+        case .leases: "\(try Self.runLeases(seed: seed))"
         }
     }
 
@@ -71,6 +74,12 @@ enum SimulatedSystem: String, CaseIterable, Sendable {
     static func runBridges(seed: UInt64, sabotage: BridgeSabotage? = nil) throws -> BridgeWorld.Counts {
         let world = BridgeWorld(seed: seed, sabotage: sabotage)
         try world.run(steps: 40_000)
+        return world.counts
+    }
+
+    static func runLeases(seed: UInt64, sabotage: LeaseSabotage? = nil) throws -> LeaseWorld.Counts {
+        let world = LeaseWorld(seed: seed, sabotage: sabotage)
+        try world.run(seconds: 600)
         return world.counts
     }
 

@@ -239,7 +239,7 @@ extension Node {
                 "wolfscale_bridge_channel_running", "1 while the replica channel runs.", own.channel?.running ?? false),
             .gauge(
                 "wolfscale_bridge_channel_lag_seconds", "How far the replica channel is behind.",
-                own.channel?.secondsBehind.map { Double($0) }),
+                own.capture == nil ? lagSeconds : nil),
         ]
     }
 }

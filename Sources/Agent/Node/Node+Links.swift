@@ -35,7 +35,7 @@ extension Node {
         MemberTraffic(
             commits: served.intake.transactions,
             commitSeconds: capture.intake.commitDurations.seconds,
-            lagSeconds: served.lagSeconds,
+            lagSeconds: lagSeconds,
             links: linkRecords.map { link in
                 .init(to: link.peer, isUp: link.state != .down, roundTripMS: link.rttMS, bytesSent: link.bytesWire)
             })

@@ -68,7 +68,7 @@ extension Node: NodeSpeaker {
         report.lastTerm = raft.log.lastTerm
         report.eraStart = eraStart
         report.membership = consensus.replica.membershipLSN
-        report.lagSeconds = served.lagSeconds
+        report.lagSeconds = lagSeconds
         report.condition = condition
         report.orphans = orphanRecords.first?.sqlFile
         report.traffic = ownTraffic

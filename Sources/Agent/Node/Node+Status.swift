@@ -26,7 +26,7 @@ extension Node {
             log: .init(
                 first: log.first, last: raft.last, durable: raft.durable, committed: raft.committed, applied: applied),
             database: served.status,
-            lag: .init(entries: raft.committed - applied, seconds: served.lagSeconds), version: AgentVersion.text,
+            lag: .init(entries: raft.committed - applied, seconds: lagSeconds), version: AgentVersion.text,
             warnings: warnings,
             events: recentEvents,
             orphans: orphanRecords, links: linkRecords, catchUp: ownCatchUp,
@@ -34,6 +34,9 @@ extension Node {
             backup: rota.status ?? rota.lastKnown,
             verification: served.comparison?.status)
     }
+
+    /// A stopped applier reports no lag, so the log's timestamps stand in.
+    var lagSeconds: Double? { served.lagSeconds ?? consensus.ageOfTransaction(after: served.appliedLSN) }
 
     /// What members say of elections. The cluster's story has their outcome, and `/events` has all of it.
     private static let elections: Set<String> = ["role", "leader"]

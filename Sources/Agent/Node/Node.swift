@@ -141,8 +141,10 @@ final class Node: NodePart {
     func stop() async {
         guard !context.isStopping else { return }
         logger.notice("stopping")
-        // A bridge without a witness waits for its agent.
-        if consensus.raft.role == .leader, site?.hasWitness ?? true {
+        if let site {
+            // The primary site stays where it is while its agent restarts.
+            await site.bridge.lease.extendForRestart()
+        } else if consensus.raft.role == .leader {
             await leadership.writer?.prepareHandover()
             if let obstacle = await leadership.switchover(to: nil) {
                 logger.warning("no other member could take over", metadata: ["reason": "\(obstacle.text)"])

@@ -44,6 +44,9 @@ final class ProxyTopology {
         let now = Consensus.now
         let left = context.consensus.raft.leaderKnownUntil.map { $0.duration(since: now) } ?? .zero
         proxy.trustLeader(for: .nanoseconds(Int64(min(left, Raft.leaseMax) / .nanoseconds(1))))
+        if let site = served as? ServedSite {
+            proxy.setSiteLease(until: site.leaseExpiry.map { .uptimeNanoseconds($0.nanoseconds) })
+        }
     }
 
     private var view: ProxyView {

@@ -128,11 +128,6 @@ extension ServedSite {
 
     // MARK: Who votes
 
-    /// Whether a third party can say which site leads. Without one the primary's agent votes alone (docs/decisions/0012).
-    var hasWitness: Bool { consensus.raft.membership.voters.count > 2 || hasWitnessMember }
-
-    private var hasWitnessMember: Bool { consensus.raft.membership.members.contains { $0.role == .witness } }
-
     /// Without a witness the other site's agent gets its vote at the last moment, so that its loss never stops the log.
     func databaseHandsOver(to wanted: NodeNumber?) {
         guard let target = wanted ?? context.nextSite?.number else {
@@ -141,6 +136,10 @@ extension ServedSite {
         }
         switching = Task {
             do {
+                if bridge.isHandingOver, !bridge.bridge.isAbandoned, let released = bridge.lease.released() {
+                    // If this fails, the next site waits for the lease to expire.
+                    try? await context.administration.change(to: released)
+                }
                 let membership = consensus.raft.membership
                 if var member = membership[target], member.role == .learner {
                     member.role = .voter
@@ -200,10 +199,7 @@ extension BridgeDriver {
         switch bridge.state {
         case .needsCopy: return .closed
         case .sourcing(.running, _) where problem == nil:
-            let unreached = site.endpoints.first { !$0.isReachable && !site.isOutside($0) }
-            return unreached.map {
-                .troubled(reason: "\($0.name) is in the cluster and can't be asked, so its writes can't be stopped")
-            } ?? .running
+            return site.unreachableMembers.first.map { .troubled(reason: $0) } ?? .running
         case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged, .stopped:
             return problem.map { .troubled(reason: $0.reason) } ?? .busy(state: bridge.state.name)
         }

@@ -11,29 +11,45 @@ extension ServedSite {
     /// Lets the site try again. Accepted orphans become part of what this cluster held before: never shipped, no longer in the way.
     func retryBridge(acceptingOrphans: Bool) async throws(AdministrationError) -> BridgeRetry {
         let before = bridge.bridge.state.name
-        if acceptingOrphans { try await acceptOrphans() }
-        try await recogniseCluster()
+        if bridge.site.choice.id == nil,
+            bridge.site.endpoints.contains(where: { $0.tracker.assessment.verdict == .mismatched })
+        {
+            try await recogniseCluster(acceptingOrphans: acceptingOrphans)
+        } else if acceptingOrphans {
+            try await acceptOrphans()
+        }
         context.record(
             "bridge.retry", "asked for, while the site was \(before)\(acceptingOrphans ? "; orphans accepted" : "")")
         bridge.retry()
         return BridgeRetry(before: before)
     }
 
-    /// An administrator has made this site's cluster anew, from a copy of the other one.
-    private func recogniseCluster() async throws(AdministrationError) {
-        guard bridge.site.choice.id == nil,
-            bridge.site.endpoints.contains(where: { $0.tracker.assessment.verdict == .mismatched })
-        else { return }
+    /// The site's cluster has a new UUID: it was bootstrapped without `grastate.dat`, or made from a copy. No write is given up
+    /// without an export and the administrator's consent. (I19)
+    private func recogniseCluster(acceptingOrphans: Bool) async throws(AdministrationError) {
         do {
             let cluster = try await SiteCluster.find(configuration, bridge)
-            try await reload.setGalera(cluster.identity(accepting: nil))
+            guard let known = bridge.identity else { throw AgentError("this node is no member") }
             let logged = try await bridge.position(through: consensus.raft.last)
+            switch try await cluster.history(after: logged) {
+            case .continuesLog: return try await reload.setGalera(cluster.renaming(known))
+            case .empty: break
+            case .unrelated:
+                guard acceptingOrphans else { throw AgentError(Self.unrelatedHistory) }
+                try await reload.exportOwnWrites(of: cluster)
+            }
+            try await reload.setGalera(cluster.identity(accepting: nil))
             let seen = try await bridge.look(at: cluster.endpoint)
             try await bridge.continueCount(at: cluster.endpoint, seen, after: logged)
             // That was a transaction of its own.
             try await reload.setGalera(cluster.identity(accepting: nil))
         } catch { throw .refused(reason: "\(error)") }
     }
+
+    private static let unrelatedHistory =
+        "this cluster has a new UUID, and has taken writes whose GTIDs do not continue the log, so they cannot be shipped. "
+        + "To export them and load the other site's data, run `wolfscale bridge reload`; if this site leads, first run "
+        + "`wolfscale switchover --force` at the other one. To export them and keep them at this site only, add --accept-orphans"
 
     func reloadSite(_ request: SiteReloadRequest) async throws(AdministrationError) -> SiteReloadStatus {
         await context.awaitFirstReports()

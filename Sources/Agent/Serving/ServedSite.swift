@@ -27,6 +27,7 @@ final class ServedSite: Served, Leadable, NodePart {
     var switching: Task<Void, Never>?
 
     private static let eventsKey = "site_events"
+    private static let memoryKey = "site_memory"
 
     init(_ bridge: BridgeDriver, leadership: Leadership) {
         context = leadership.context
@@ -41,6 +42,9 @@ final class ServedSite: Served, Leadable, NodePart {
     func start() {
         do { bridge.site.events = try context.store.load(SiteEvents.self, Self.eventsKey) } catch {
             logger.warning("cannot read which events are switched off", metadata: ["error": "\(error)"])
+        }
+        do { bridge.site.memory = try context.store.load(SiteMemory.self, Self.memoryKey) ?? SiteMemory() } catch {
+            logger.warning("cannot read which Galera nodes were discovered", metadata: ["error": "\(error)"])
         }
         bridge.begin()
     }
@@ -75,7 +79,7 @@ final class ServedSite: Served, Leadable, NodePart {
     // MARK: Leadership
 
     var isPrimary: Bool { state == .primary }
-    func leadershipChanged(to view: LeadershipView) { bridge.handle(.leadership(view)) }
+    func leadershipChanged(to view: LeadershipView) { bridge.leadershipChanged(to: view) }
     func prepareHandover() {}
 
     func stepDown(to target: NodeNumber?, abandoning: Bool) {
@@ -85,7 +89,7 @@ final class ServedSite: Served, Leadable, NodePart {
     // MARK: Status
 
     var state: ServingState { bridge.bridge.state.serving }
-    var lagSeconds: Double? { consensus.raft.committed <= appliedLSN ? 0 : bridge.channel?.lagSeconds }
+    var lagSeconds: Double? { bridge.lagSeconds }
     var status: NodeStatus.Database { bridge.databaseStatus }
     var health: Health { bridge.health }
     var warnings: [String] { bridge.warnings + [reload.warning].compactMap { $0 } }
@@ -132,6 +136,7 @@ final class ServedSite: Served, Leadable, NodePart {
         let nodes = context.otherSites.flatMap { context.reports[$0.number]?.content.site?.nodes ?? [] }
         if !nodes.isEmpty { bridge.otherSiteHeld = nodes.compactMap { GTIDPosition($0.gtid) } }
         guard fromLeader else { return }
+        bridge.primarySiteCommitted(through: report.applied)
         verification.heard(report.verification)
         guard let events = report.siteEvents, bridge.site.events != events else { return }
         bridge.site.events = events
@@ -143,6 +148,18 @@ final class ServedSite: Served, Leadable, NodePart {
     var tunnelTarget: TunnelTarget {
         bridge.site.chosen.map { .database(PeerAddress(host: $0.host, port: $0.port)) }
             ?? .refused("\(identity.nodeID) has no healthy Galera node at the moment")
+    }
+
+    /// Until when this host's proxy may send commands to the primary site; nil if no other site can take over automatically.
+    var leaseExpiry: ClusterCore.Instant? {
+        switch bridge.lease.status {
+        case .notRequired: return nil
+        case .held(let expiry): return expiry
+        case .heldBy: return .zero
+        case .missing:
+            guard let leader = consensus.raft.leader, let heard = context.lastHeard[leader] else { return .zero }
+            return leader == identity.number ? .zero : heard + bridge.lease.duration
+        }
     }
 
     var writableAddress: BackendAddress? { bridge.writableNode.map { .tcp(host: $0.host, port: $0.port) } }
@@ -177,6 +194,10 @@ extension ServedSite: BridgeDriverDelegate {
     }
 
     func bridgeRecorded(_ kind: String, _ reason: String) { context.record(kind, reason) }
+
+    func siteMemoryChanged(_ memory: SiteMemory) {
+        do { try context.store.save(memory, as: Self.memoryKey) } catch { context.history.warnOfDisk(error) }
+    }
 
     /// This site may be the next primary, or be it again when this agent has been restarted.
     func siteEventsChanged(_ events: SiteEvents) {

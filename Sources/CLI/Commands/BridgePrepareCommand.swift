@@ -47,7 +47,8 @@ extension BridgeCommand {
             } else {
                 Self.say(
                     "copy the option file to all nodes, and restart these, one after the other: "
-                        + outcome.restarts.joined(separator: ", "))
+                        + outcome.restarts.joined(separator: ", ")
+                        + ". Then run this command again, and copy the file once more")
             }
         }
 

@@ -9,6 +9,8 @@
 ///      up the rest.
 ///  B6. A site that lost what was captured from it takes no writes: they would stand under the GTIDs of others.
 ///
+/// ``SiteLease`` keeps B7: where a site can take over automatically, two sites are never writable at once.
+///
 /// One order is under way at a time, as in ``DatabaseRole``.
 public struct Bridge: Sendable, Hashable {
     public internal(set) var state = BridgeState.waiting

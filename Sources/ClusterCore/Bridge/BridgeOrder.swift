@@ -1,4 +1,4 @@
-/// Which of the configured Galera endpoints, counted from 0.
+/// Identifies a Galera node of this site while the agent runs. The configured nodes come first, counted from 0.
 public struct EndpointID: Sendable, Hashable, Comparable, CustomStringConvertible {
     public var index: Int
     public init(_ index: Int) { self.index = index }
@@ -17,7 +17,7 @@ public struct BridgeOrder: Sendable, Hashable {
 public enum BridgeAction: Sendable, Hashable {
     /// End the capture, and set `read_only` on every node. Fails when a node of the primary component could not be reached. → `.done`
     case close
-    /// Switch `read_only` off on every node that can be reached. → `.done`
+    /// Wait for the lease, if one is required, and switch `read_only` off on every node that can be reached. → `.done`
     case open
     /// Compare the cluster's history, as this endpoint shows it, with the committed log. `through` an LSN, for a site that is to be the
     /// source: whether it holds all of the log until there; what it wrote as the last source may still be captured. → `.compared`

@@ -34,6 +34,8 @@ public struct Member: Sendable, Hashable, Codable {
     public var galera: GaleraIdentity?
     /// A bridge's learner that votes only while the leadership changes sites.
     public var voteIsLent: Bool?
+    /// Present while the Galera nodes of its site may be writable, on a bridge with automatic failover.
+    public var lease: LeaseRecord?
     /// The log that its vote belongs to; nil for a member that was added by a release without log ids.
     public var log: LogID?
 

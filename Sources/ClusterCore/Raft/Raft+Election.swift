@@ -285,17 +285,21 @@ extension Raft {
     /// waits for an election timeout, or confirms nothing before the lease is over (``mayConfirm(_:)``). A follower goes by what
     /// its leader says of that (``Heartbeat/trustedUntil``). Nil when no leader is known.
     public var leaderKnownUntil: Instant? {
-        guard let leadership else {
-            guard leader != nil, let contact = follower.leaderContact else { return nil }
-            // This host's clock may have begun anew since the leader heard of it.
-            return min(follower.trustedUntil, contact.advanced(byNanoseconds: timing.lease))
-        }
+        guard leadership == nil else { return quorumContact?.advanced(byNanoseconds: timing.lease) }
+        guard leader != nil, let contact = follower.leaderContact else { return nil }
+        // This host's clock may have begun anew since the leader heard of it.
+        return min(follower.trustedUntil, contact.advanced(byNanoseconds: timing.lease))
+    }
+
+    /// When this leader sent the last heartbeat that a majority has answered. Any other leader is elected later. The end of time
+    /// if this leader is a majority alone, and nil if this node does not lead.
+    public var quorumContact: Instant? {
+        guard let leadership else { return nil }
         let own = ownRole?.votes == true ? 1 : 0
         let needed = membership.quorum - own
         guard needed > 0 else { return Instant(nanoseconds: .max) }
         let confirmed = leadership.peers.filter(\.votes).map(\.confirmed).sorted(by: >)
-        guard confirmed.count >= needed else { return nil }
-        return confirmed[needed - 1].advanced(byNanoseconds: timing.lease)
+        return confirmed.count >= needed ? confirmed[needed - 1] : nil
     }
 
     /// The term that this node leads; nil when it leads none.

@@ -34,10 +34,7 @@ package struct BridgeAssembly {
             number: identity.number, login: login,
             fragmentBytesMax: configuration.wal.maxFragmentKB << 10,
             orphanDirectory: configuration.node.dataDirectory + "/orphans",
-            findings: { [configuration] in
-                GaleraMending(configuration: configuration).run()
-                return GaleraChecks(configuration, namesUnreachable: false).run().filter { $0.result != .ok }
-            })
+            configuration: configuration)
         return BridgeDriver(
             site: GaleraSite(configuration, login: login, logger: logger),
             capture: BridgeCapture(consensus: consensus, configuration: configuration, logger: logger),

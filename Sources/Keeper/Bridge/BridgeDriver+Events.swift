@@ -32,12 +32,14 @@ extension BridgeDriver {
         var nodes: [SiteEvents.Node] = []
         for endpoint in open {
             let rows = try await endpoint.control.query("SELECT CONCAT(db, '.', name), status FROM mysql.event").rows
-            // Asked now: the last look may have been before the site was opened.
-            let scheduler = try await endpoint.control.query("SELECT @@GLOBAL.event_scheduler").scalar
+            // Asked now: the node may have been made writable, or fenced, since the last probe.
+            let state = try await endpoint.control.query("SELECT @@GLOBAL.event_scheduler, @@GLOBAL.read_only").rows
+                .first
+            guard let state, state[1] == "0" || state[1] == "OFF" else { return }
             let pairs = rows.compactMap { row in row[0].flatMap { name in row[1].map { (name, $0) } } }
             nodes.append(
                 SiteEvents.Node(
-                    runs: scheduler == "ON",
+                    runs: state[0] == "ON",
                     statuses: Dictionary(pairs) { first, _ in first }))
         }
         let isComplete = open.count == site.endpoints.count

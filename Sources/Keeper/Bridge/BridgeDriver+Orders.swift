@@ -58,7 +58,7 @@ extension BridgeDriver {
         let committed = consensus.raft.committed
         if sentAtMost.isEmpty { sentAtMost = try await position(through: committed) }
         let (log, domains) = (consensus.log, domains)
-        let isLastingSource = Self.isLastingSource(settings.number, membership, consensus.raft.term)
+        let isLastingSource = lease.isRecorded || Self.isLastingSource(settings.number, membership, consensus.raft.term)
         let wanted = try await position(through: lsn == .zero ? committed : lsn)
         return try await threads.runIfActive {
             let logged = try log.state(through: committed).position
@@ -200,8 +200,9 @@ extension BridgeDriver {
                     + "of this site, and put it into their option files"
             )
         }
-        holder = endpoint.id
+        (holder, channelStartedAt) = (endpoint.id, nil)
         try await ChannelControl.start(at: endpoint, from: start, slavePosition: seen.slavePosition, grant.grant())
+        channelStartedAt = Consensus.now
     }
 
     func awaitApplied(at endpoint: SiteEndpoint, through lsn: LSN) async throws {
@@ -275,10 +276,17 @@ extension BridgeDriver {
         }
         let deadline = ContinuousClock.now + .seconds(15)
         var reached = GTIDPosition()
+        var fenced: Set<String> = []
+        var members: [GaleraMember] = []
         for endpoint in site.endpoints where endpoint.isReachable && !site.isOutside(endpoint) {
             let seen = try await observe(endpoint, inSync: true)
             guard seen.isReadOnly else { throw KeeperError.wrongState("\(endpoint.name) takes writes again") }
             reached.advance(to: restricted(seen.binlogPosition, to: [identity.domain]))
+            fenced.insert(seen.nodeID)
+            members += seen.members ?? []
+        }
+        if let member = members.first(where: { !$0.isArbitrator && !fenced.contains($0.id) }) {
+            throw KeeperError.wrongState("the Galera node \(member.name) is in the cluster, and was not fenced")
         }
         while !(capture.captured.covers(reached) && capture.isSettled) {
             guard capture.isAttached else { throw KeeperError.wrongState("the capture has ended") }

@@ -7,7 +7,7 @@ extension BridgeDriver {
     /// What passes by itself is not worth a word.
     private static let passing = Duration.seconds(1)
     private static let captureStillMax = Duration.seconds(2)
-    private static let applierStillMax = Duration.seconds(60)
+    private static let applierStillMax = Duration.seconds(10)
 
     func lookForProblem() {
         let now = ContinuousClock.now
@@ -34,7 +34,43 @@ extension BridgeDriver {
                 ? SiteProblem.list(site.endpoints.map { ($0.name, $0.tracker.assessment) }) : nil,
             hasNoComponent: site.endpoints.contains { $0.tracker.assessment.verdict == .nonPrimary },
             isWritable: isWritable, standstill: standstill(now),
-            other: other?.id ?? "the other site", hasWitness: membership.members.contains { $0.role == .witness })
+            other: other?.id ?? "the other site", hasWitness: membership.members.contains { $0.role == .witness },
+            awaitedLease: awaitedLease.map {
+                SiteProblem.AwaitedLease(site: $0.site, seconds: Int($0.left / .seconds(1)) + 1)
+            },
+            otherCluster: otherCluster, filters: filters, unshipped: unshipped)
+    }
+
+    /// Nodes that form a cluster with another UUID than this site's. Without a usable node, that cluster has replaced it.
+    private var otherCluster: [String] {
+        site.ownReachableNodes.filter { endpoint in
+            guard endpoint.tracker.assessment.verdict == .mismatched, let seen = endpoint.observation else {
+                return false
+            }
+            return seen.isPrimaryComponent && (site.choice.id == nil || !seen.isReadOnly)
+        }.map(\.name)
+    }
+
+    private var filters: [SiteProblem.Filter] {
+        site.ownReachableNodes.flatMap { endpoint in
+            (endpoint.observation?.filters ?? []).map { SiteProblem.Filter(node: endpoint.name, setting: $0) }
+        }
+    }
+
+    /// What the cluster holds in domains that the bridge does not ship; nil while no node is usable.
+    var foreignPosition: GTIDPosition? {
+        let nodes = site.endpoints.filter(\.tracker.assessment.verdict.isUsable).compactMap(\.observation)
+        return nodes.isEmpty ? nil : ForeignDomains.held(by: nodes, clusters: domains)
+    }
+
+    private var unshipped: [GTID] {
+        guard bridge.state.isRunning, let held = foreignPosition else { return [] }
+        let baseline = site.memory.foreignBaseline ?? GTIDState(held.gtids)
+        site.memory.foreignBaseline = baseline
+        guard !otherSiteHeld.isEmpty else { return [] }
+        return foreignDomains.unshipped(
+            held, baseline: baseline.position, otherSite: GTIDPosition(otherSiteHeld.flatMap(\.gtids)),
+            now: Consensus.now)
     }
 
     private func standstill(_ now: ContinuousClock.Instant) -> SiteProblem.Standstill? {
@@ -49,6 +85,11 @@ extension BridgeDriver {
             let still = standstillClock.look(progress, now: now)
             if let channel, channel.io != .running, let failure = channel.ioFailure, still >= Self.captureStillMax {
                 return .fetching(reason: "error \(failure.errno): \(failure.message)")
+            }
+            if hasBacklog, let position = holder.flatMap({ site[$0].observation?.slavePosition }),
+                let reason = channelStops.unresolved(at: position)
+            {
+                return .restarting(reason: reason)
             }
             return still >= Self.applierStillMax ? .applying : nil
         case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged, .needsCopy, .stopped:

@@ -37,7 +37,7 @@ extension BridgeDriver {
     }
 
     package var health: Health {
-        if let problem { return .failing(reason: problem.reason) }
+        if let problem, !problem.isAlarm { return .failing(reason: problem.reason) }
         if let trouble = bridge.state.trouble { return .failing(reason: named(trouble)) }
         switch bridge.state {
         case .sourcing(.running, _), .following(.running): return .ok
@@ -54,6 +54,8 @@ extension BridgeDriver {
                     + "replication may stop. If you need it, repeat it at the other site. (read_only does not stop administrators.)"
             )
         }
+        warnings += site.unreachableMembers
+        warnings += fencingWarnings
         warnings += errantWarnings
         warnings += eventFailures
         warnings += settingFindings.map(\.message)
@@ -62,7 +64,7 @@ extension BridgeDriver {
 
     package func named(_ text: String) -> String {
         var text = text
-        for endpoint in site.endpoints.reversed() {
+        for endpoint in site.allEndpoints.reversed() {
             text = text.replacingOccurrences(of: "\(endpoint.id)", with: endpoint.name)
         }
         return text
@@ -94,7 +96,7 @@ extension BridgeDriver {
         guard let holder else { return nil }
         let failure = channel?.sqlFailure ?? channel?.ioFailure
         return BridgeChannelStatus(
-            endpoint: site[holder].name, running: channel?.isRunning ?? false, secondsBehind: channel?.secondsBehind,
+            endpoint: site[holder].name, running: channel?.isRunning ?? false, secondsBehind: UInt64(lagSeconds),
             error: failure.map { "error \($0.errno): \($0.message)" })
     }
 

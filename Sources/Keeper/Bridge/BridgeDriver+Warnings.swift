@@ -60,14 +60,26 @@ extension BridgeDriver {
         return LocalTransactions.warnings(nodes, clusters: domains, otherSite: otherSiteHeld)
     }
 
+    /// Nodes that would take writes when they must not.
+    var fencingWarnings: [String] {
+        var warnings = site.ownReachableNodes.compactMap { endpoint -> String? in
+            guard site.policy.takesWrites, lease.isRecorded, let failure = endpoint.watchdog.failure else { return nil }
+            return "cannot renew the lease of \(endpoint.name): \(failure)"
+        }
+        let writable = site.endpoints.map(\.name).filter(site.memory.startedWritable.contains)
+        if !writable.isEmpty { warnings.append(GaleraChecks.startsWritable(writable.joined(separator: ", "))) }
+        return warnings
+    }
+
     // MARK: Settings
 
     /// At the start, and again when a node has come back. Each finding is logged once, and stays in `/status` until it is fixed.
     func checkSettings() {
         guard checking == nil else { return }
-        checking = Task { [weak self, threads, settings, logger] in
+        let checks = GaleraChecks(settings.configuration, ofRunningAgentAt: site.endpoints.map(\.address))
+        checking = Task { [weak self, threads, logger] in
             do {
-                let findings = try await threads.runIfActive { settings.findings() }
+                let findings = try await threads.runIfActive { checks.run().filter { $0.result != .ok } }
                 self?.found(findings)
             } catch { logger.debug("the nodes' settings were not checked", metadata: ["error": "\(error)"]) }
             self?.checking = nil

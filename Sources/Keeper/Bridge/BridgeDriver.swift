@@ -19,6 +19,7 @@ package protocol BridgeDriverDelegate: AnyObject {
     func bridgeReported(_ note: BridgeNotice)
     func bridgeRecorded(_ kind: String, _ reason: String)
     func siteEventsChanged(_ events: SiteEvents)
+    func siteMemoryChanged(_ memory: SiteMemory)
 }
 
 /// Carries out what ``Bridge`` orders, one order at a time, and reports what came of it.
@@ -27,6 +28,7 @@ package final class BridgeDriver {
     package private(set) var bridge = Bridge()
     package let site: GaleraSite
     package let capture: BridgeCapture
+    package let lease: LeaseKeeper
     let consensus: Consensus
     package let relay: Relay
     let grant: RelayGrant
@@ -46,8 +48,17 @@ package final class BridgeDriver {
     package private(set) var orphans: OrphanExport?
     /// From where the capture is to read; nil when that is not known yet.
     var captureStart: GTIDPosition?
-    /// Where the applier stopped last.
-    private var stoppedAt: GTIDPosition?
+    /// When the present channel started; nil once it has stopped.
+    var channelStartedAt: ClusterCore.Instant?
+    var channelStops = ChannelStops()
+    var lagClock = LagClock(now: Consensus.now)
+    /// Who leads, as Raft reported it last.
+    var reportedLeadership: LeadershipView?
+    /// Whether the site could serve as the primary.
+    var isAbleToLead = false
+    var mayReclaimLeadership: Bool
+    private var leasing: Task<Void, Never>?
+    var foreignDomains = ForeignDomains()
     package var lastNote: BridgeNotice?
     private var work: Task<Void, Never>?
     private var attempts = BridgeRetryPolicy()
@@ -75,8 +86,7 @@ package final class BridgeDriver {
         var login: SQLLogin
         var fragmentBytesMax: Int
         var orphanDirectory: String
-        /// Looks at every node's settings; blocks.
-        var findings: @Sendable () -> [Check]
+        var configuration: Configuration
         /// As a replica of the source.
         var replicaServerID: UInt32 { CaptureServerID.of(number) }
     }
@@ -93,6 +103,11 @@ package final class BridgeDriver {
         self.threads = threads
         self.settings = settings
         self.logger = logger
+        let cluster = settings.configuration.cluster
+        lease = LeaseKeeper(
+            site: site, consensus: consensus, electionTimeout: .milliseconds(cluster.electionTimeoutMinMs),
+            logger: logger)
+        mayReclaimLeadership = !cluster.disableAutoElection
         capture.onLost = { [weak self] reason in self?.handle(.captureLost(reason: reason)) }
     }
 
@@ -111,6 +126,10 @@ package final class BridgeDriver {
         site.expected = identity
         grant.revoke()
         site.start()
+        lease.start()
+        leasing = Task { [weak self] in
+            while (try? await Task.sleep(for: Self.leaseInterval)) != nil { self?.updateLease() }
+        }
         carryOut(bridge.begin())
         checkSettings()
     }
@@ -128,6 +147,7 @@ package final class BridgeDriver {
     package func end() {
         handle(.stop)
         work?.cancel()
+        leasing?.cancel()
         measuring?.cancel()
         checking?.cancel()
         eventsTask?.cancel()
@@ -140,7 +160,10 @@ package final class BridgeDriver {
         if let policy = effects.site { site.policy = policy }
         if let order = effects.order { begin(order) }
         for note in effects.notes { delegate?.bridgeReported(named(note)) }
-        if let able = effects.mayLead { delegate?.databaseMayLead(able) }
+        if let able = effects.mayLead {
+            isAbleToLead = able
+            reportMayLead()
+        }
         if let reason = effects.resign { delegate?.databaseResigns(reason) }
         if let handOver = effects.handOver { delegate?.databaseHandsOver(to: handOver.target) }
     }
@@ -190,14 +213,15 @@ package final class BridgeDriver {
     }
 
     private func close() async throws {
-        let failures = await site.setReadOnly(true)
+        let failures = await site.fence()
         captureStart = nil
         if bridge.leadership.isLeader == false { capture.detach() }
         guard failures.isEmpty else { throw KeeperError.wrongState(failures.joined(separator: "; ")) }
     }
 
     private func open() async throws {
-        let failures = await site.setReadOnly(false)
+        try await lease.acquire()
+        let failures = await site.makeWritable()
         guard failures.isEmpty else { throw KeeperError.wrongState(failures.joined(separator: "; ")) }
     }
 
@@ -225,8 +249,6 @@ package final class BridgeDriver {
             self?.measuring = nil
         }
     }
-
-    package var channel: ReplicaChannel? { holder.flatMap { site[$0].observation?.channel } }
 }
 
 extension BridgeDriver: GaleraSiteDelegate {
@@ -245,27 +267,16 @@ extension BridgeDriver: GaleraSiteDelegate {
         if now.verdict == .healthy, before == .unreachable || before == .joining { checkSettings() }
     }
 
+    func siteRecorded(_ text: String) { delegate?.bridgeRecorded("galera", text) }
+    func siteMemoryChanged(_ memory: SiteMemory) { delegate?.siteMemoryChanged(memory) }
+    var leaseStatus: SiteLease.Status { lease.status }
+
     func mayHaveChannel(_ id: EndpointID) -> Bool { holder == id }
 
     func siteSaw(_ endpoint: SiteEndpoint, _ seen: GaleraObservation) {
         if site.expected == nil { site.expected = identity }
         if endpoint.id == site.choice.id { measure(seen.position) }
-        guard endpoint.id == holder else { return }
-        guard let channel = seen.channel else {
-            return handle(.channelLost(endpoint.id, reason: "\(endpoint.name) has no channel any more"))
-        }
-        if let failure = channel.sqlFailure, !channel.isApplying {
-            let text = "\(endpoint.name), after \(seen.slavePosition), error \(failure.errno): \(failure.message)"
-            // A conflict, or a node on its way out of its cluster, goes by; what stops it twice at the same place does not.
-            let isSecond = stoppedAt == seen.slavePosition && endpoint.tracker.assessment.verdict == .healthy
-            stoppedAt = seen.slavePosition
-            return handle(
-                isSecond ? .applierStopped(endpoint.id, reason: text) : .channelLost(endpoint.id, reason: text))
-        }
-        if !channel.isApplying || channel.io == .stopped {
-            let text = channel.ioFailure.map { "error \($0.errno): \($0.message)" } ?? "it was stopped"
-            handle(.channelLost(endpoint.id, reason: "\(endpoint.name): \(text)"))
-        }
+        checkChannel(at: endpoint, seen)
     }
 }
 
@@ -278,16 +289,12 @@ extension BridgeDriver {
     /// All sessions write at one node, so that they wait for each other's locks instead of failing when Galera certifies them.
     package var writableNode: PeerAddress? {
         guard isSource, bridge.site.takesWrites else { return nil }
-        return site.chosen.map(address)
+        return site.chosen?.address
     }
 
     /// The node with the channel: it alone can say which of the other site's transactions it has.
     package var readableNode: PeerAddress? {
         guard case .following(.running(let id)) = bridge.state else { return nil }
-        return address(site[id])
-    }
-
-    private func address(_ endpoint: SiteEndpoint) -> PeerAddress {
-        PeerAddress(host: endpoint.host, port: endpoint.port)
+        return site[id].address
     }
 }

@@ -3,16 +3,26 @@ import Foundation
 import MariaDBClient
 import NodeRuntime
 import Probes
+import WANLink
 
-/// Whether the Galera nodes are set as a bridge needs them; each finding has the line that mends it. Changes nothing.
+/// Whether the Galera nodes are set as a bridge needs them; each finding has its remedy.
 package struct GaleraChecks {
     let configuration: Configuration
-    /// Of a running agent, which says it elsewhere, not.
-    let namesUnreachable: Bool
+    private let addresses: [PeerAddress]
+    /// A running agent first corrects what it may, and leaves out what its probes report continuously.
+    private let isRunningAgent: Bool
 
-    package init(_ configuration: Configuration, namesUnreachable: Bool = true) {
+    /// For `wolfscale validate`, which changes nothing.
+    package init(_ configuration: Configuration) {
         self.configuration = configuration
-        self.namesUnreachable = namesUnreachable
+        addresses = configuration.galeraAddresses
+        isRunningAgent = false
+    }
+
+    init(_ configuration: Configuration, ofRunningAgentAt addresses: [PeerAddress]) {
+        self.configuration = configuration
+        self.addresses = addresses
+        isRunningAgent = true
     }
 
     private static let names = [
@@ -25,35 +35,75 @@ package struct GaleraChecks {
         guard configuration.replication.mode == .async, configuration.node.role.hasDatabase else { return [] }
         let login: SQLLogin
         do { login = try BridgeAssembly.login(configuration) } catch { return [Check("galera", .failed, "\(error)")] }
-        var checks = programs()
+        let survey = NodeSurvey(from: addresses, login: login, initStatements: GaleraProbe.initStatements)
+        defer { survey.close() }
+        if isRunningAgent { GaleraSetting.correct(survey.nodes) }
+        var checks = programs() + (isRunningAgent ? [] : Self.unreachable(survey))
         var seen: [(name: String, variables: [String: String])] = []
-        for endpoint in configuration.galera.endpoints {
-            let name = "\(endpoint.host):\(endpoint.port)"
+        for node in survey.nodes {
             do {
-                let session = try SQLSession(
-                    login.configuration(
-                        host: endpoint.host, port: endpoint.port, initStatements: GaleraProbe.initStatements))
-                defer { session.close() }
-                let variables = try DatabaseProbe.variables(session, Self.names)
-                checks += node(name, variables)
-                if !(try Self.mayDoEverything(session)) {
-                    checks.append(
-                        Check(
-                            "galera", .warning,
-                            "\(name): the agent's account may not do all that `wolfscale verify` and `wolfscale bridge reload` need; run "
-                                + "`wolfscale bridge prepare`"))
-                }
-                checks += Self.otherEngines(name, mode: variables["wsrep_mode"] ?? "")
-                if seen.isEmpty { checks += try tables(session) }
-                seen.append((name, variables))
+                let variables = try DatabaseProbe.variables(node.session, Self.names)
+                let findings =
+                    try settings(node.name, variables) + account(node) + (isRunningAgent ? [] : Self.safety(node))
+                    + Self.otherEngines(node.name, mode: variables["wsrep_mode"] ?? "")
+                let isFine = !findings.contains { $0.result == .failed }
+                checks += (isFine ? [Check("galera", .ok, "\(node.name) is set as a bridge needs it")] : []) + findings
+                if seen.isEmpty { checks += try tables(node.session) }
+                seen.append((node.name, variables))
             } catch {
-                guard namesUnreachable else { continue }
-                checks.append(
-                    Check(
-                        "galera", .failed, "\(name) can't be asked: \(error); check galera.endpoint and database.user"))
+                if !isRunningAgent { checks.append(Check("galera", .failed, "cannot check \(node.name): \(error)")) }
             }
         }
+        if survey.memberCount == 2 {
+            checks.append(
+                Check(
+                    "galera", .warning,
+                    "two nodes have no majority when one fails; add a third or an arbitrator (garbd)"))
+        }
         return checks + between(seen)
+    }
+
+    private static func unreachable(_ survey: NodeSurvey) -> [Check] {
+        let isComplete = survey.memberCount > 0 && survey.unreachableMembers.isEmpty
+        return survey.unreachableMembers.map { Check("galera", .failed, $0) }
+            + survey.failures.map { address, error in
+                isComplete
+                    ? Check(
+                        "galera", .warning,
+                        "\(address) is not in the cluster (\(error)); start it, or remove it from [[galera.endpoint]]")
+                    : Check(
+                        "galera", .failed,
+                        "\(address) can't be asked: \(error); check galera.endpoint and database.user")
+            }
+    }
+
+    /// Settings with which confirmed writes get lost.
+    private static func safety(_ node: NodeSurvey.Node) throws(SQLError) -> [Check] {
+        // A wrong wsrep_gtid_mode is among the other settings.
+        var checks = try ReplicationFilter.read(node.session).filter { $0.name != "wsrep_gtid_mode" }.map {
+            Check("galera", .failed, "\(node.name): \($0.effect); \($0.remedy)")
+        }
+        if try GaleraProbe.startedReadOnly(node.session) == false {
+            checks.append(Check("galera", .warning, startsWritable(node.name)))
+        }
+        return checks
+    }
+
+    static func startsWritable(_ nodes: String) -> String {
+        "\(nodes) started without read_only. After a restart, such a node can take writes that never reach the primary "
+            + "site. Put read_only = ON under [mariadb] for the next start; the agent makes the primary site writable"
+    }
+
+    private func account(_ node: NodeSurvey.Node) throws(SQLError) -> [Check] {
+        var warnings: [String] = []
+        if try !Self.mayDoEverything(node.session) {
+            warnings.append(
+                "the agent's account may not do all that `wolfscale verify` and `wolfscale bridge reload` need; run "
+                    + "`wolfscale bridge prepare`")
+        } else if !isRunningAgent, try node.session.query("SELECT CURRENT_USER()").scalar?.hasSuffix("@%") == true {
+            warnings.append("the agent's account can log in from any host; run `wolfscale bridge prepare` to limit it")
+        }
+        return warnings.map { Check("galera", .warning, "\(node.name): \($0)") }
     }
 
     /// Galera passes on such rows of its own clients only, not those that a replica channel applies.
@@ -81,7 +131,7 @@ package struct GaleraChecks {
         ]
     }
 
-    private func node(_ name: String, _ found: [String: String]) -> [Check] {
+    private func settings(_ name: String, _ found: [String: String]) -> [Check] {
         var checks = GaleraSetting.lacking(found).map { setting in
             let now = found[setting.name] ?? "missing"
             let remedy =
@@ -99,7 +149,7 @@ package struct GaleraChecks {
                         + "gtid_domain_id to a number of its own on each node, as \(own)01, and put it under [mariadb]")
             )
         }
-        return checks.isEmpty ? [Check("galera", .ok, "\(name) is set as a bridge needs it")] : checks
+        return checks
     }
 
     private func between(_ seen: [(name: String, variables: [String: String])]) -> [Check] {
@@ -119,12 +169,6 @@ package struct GaleraChecks {
                     "galera", .failed,
                     "gtid_domain_id must differ from node to node: \(values("gtid_domain_id")); SET GLOBAL gtid_domain_id=N"
                 ))
-        }
-        if seen.count == 2 {
-            checks.append(
-                Check(
-                    "galera", .warning,
-                    "two nodes have no majority when one fails; add a third or an arbitrator (garbd)"))
         }
         return checks
     }
@@ -156,4 +200,9 @@ package struct GaleraChecks {
         }
         return checks
     }
+}
+
+extension Configuration {
+    /// Where the discovery of the Galera nodes starts.
+    var galeraAddresses: [PeerAddress] { galera.endpoints.map { PeerAddress(host: $0.host, port: $0.port) } }
 }

@@ -1,5 +1,4 @@
 import MariaDBClient
-import NodeRuntime
 import Probes
 
 /// A setting that a bridge needs on each Galera node.
@@ -39,35 +38,28 @@ struct GaleraSetting {
 
     /// For transactions that a node writes for itself alone.
     static func localDomain(cluster: UInt32, node: Int) -> UInt32 { cluster &* 1_000 &+ UInt32(clamping: node + 1) }
-}
 
-/// What the agent may set right itself at its nodes, whenever one has been started.
-struct GaleraMending {
-    let configuration: Configuration
-
-    func run() {
-        guard let login = try? BridgeAssembly.login(configuration) else { return }
-        var domains: Set<String> = []
-        for (index, endpoint) in configuration.galera.endpoints.enumerated() {
-            // One that can't be asked is looked at when it comes back, and what cannot be set is said by the checks.
-            try? mend(
-                index, login.configuration(host: endpoint.host, port: endpoint.port, initStatements: []), &domains)
-        }
+    static func isLocalDomain(_ domain: UInt32, ofAny clusters: Set<UInt32>) -> Bool {
+        domain > 1_000 && clusters.contains(domain / 1_000)
     }
 
-    private func mend(_ index: Int, _ login: SQLConfiguration, _ domains: inout Set<String>) throws(SQLError) {
-        let session = try SQLSession(login)
-        defer { session.close() }
+    /// Corrects what a restart resets because the nodes share one option file. What cannot be set is left to the checks.
+    static func correct(_ nodes: [NodeSurvey.Node]) {
         let names = ["gtid_domain_id", "wsrep_gtid_domain_id", "log_bin_trust_function_creators"]
-        let found = try DatabaseProbe.variables(session, names)
-        if found["log_bin_trust_function_creators"]?.uppercased() == "OFF" {
-            try session.query("SET GLOBAL log_bin_trust_function_creators = ON")
+        let found = nodes.compactMap { node in (try? DatabaseProbe.variables(node.session, names)).map { (node, $0) } }
+        var taken = Set(found.compactMap { $0.1["gtid_domain_id"].flatMap { UInt32($0) } })
+        var kept: Set<UInt32> = []
+        for (index, (node, values)) in found.enumerated() {
+            if values["log_bin_trust_function_creators"]?.uppercased() == "OFF" {
+                _ = try? node.session.query("SET GLOBAL log_bin_trust_function_creators = ON")
+            }
+            guard let cluster = values["wsrep_gtid_domain_id"].flatMap({ UInt32($0) }),
+                let own = values["gtid_domain_id"].flatMap({ UInt32($0) })
+            else { continue }
+            if own != 0, own != cluster, kept.insert(own).inserted { continue }
+            var domain = localDomain(cluster: cluster, node: index)
+            while !taken.insert(domain).inserted { domain &+= 1 }
+            _ = try? node.session.query("SET GLOBAL gtid_domain_id = \(domain)")
         }
-        guard let cluster = found["wsrep_gtid_domain_id"].flatMap({ UInt32($0) }), let own = found["gtid_domain_id"]
-        else { return }
-        if own != "0", own != "\(cluster)", domains.insert(own).inserted { return }
-        let domain = GaleraSetting.localDomain(cluster: cluster, node: index)
-        domains.insert("\(domain)")
-        try session.query("SET GLOBAL gtid_domain_id = \(domain)")
     }
 }

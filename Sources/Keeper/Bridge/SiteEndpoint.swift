@@ -2,10 +2,24 @@ import ClusterCore
 import MariaDBClient
 import NodeRuntime
 import Probes
+import WANLink
 
-/// One configured Galera node: two sessions, one to look at it and one to change it, and what is known of it.
+/// One Galera node: the sessions that probe and change it, and what is known of it.
 @NodeLoop
 package final class SiteEndpoint {
+    enum Origin {
+        /// From `[[galera.endpoint]]`.
+        case configured
+        /// The cluster lists a member at this address, which has not answered yet.
+        case candidate
+        case discovered
+        /// It left the cluster long ago, or another endpoint leads to the same node.
+        case removed
+    }
+
+    var origin: Origin
+    /// When the cluster last listed it as a member.
+    var listedAt = Consensus.now
     nonisolated let id: EndpointID
     package nonisolated let host: String
     package nonisolated let port: Int
@@ -13,22 +27,31 @@ package final class SiteEndpoint {
     /// Short statements with a short deadline: a node that hangs is known to hang.
     nonisolated let probe: SQLRunner
     package nonisolated let control: SQLRunner
+    let watchdog: NodeWatchdog
 
     package private(set) var tracker: EndpointTracker
     /// The last time that it answered; kept when it answers no more.
     private(set) var observation: GaleraObservation?
-    private(set) var observedAt: ClusterCore.Instant?
+    /// When the last finished probe began; zero before the first.
+    private(set) var probedAt = ClusterCore.Instant.zero
+    var polling: Task<Void, Never>?
     private(set) var roundTripMS: Double?
     /// A change of `read_only`, or the removal of a channel that does not belong there, is under way.
     var repairing: Task<Void, Never>?
 
-    package nonisolated var name: String { "\(host):\(port)" }
+    package nonisolated var name: String { address.description }
 
-    init(_ id: EndpointID, _ endpoint: Configuration.GaleraEndpoint, login: SQLLogin, probeDeadline: Duration) {
+    nonisolated var address: PeerAddress { PeerAddress(host: host, port: port) }
+
+    init(
+        _ id: EndpointID, _ endpoint: PeerAddress, weight: Int, origin: Origin, login: SQLLogin, probeDeadline: Duration
+    ) {
         self.id = id
         host = endpoint.host
         port = endpoint.port
-        weight = endpoint.weight
+        self.weight = weight
+        self.origin = origin
+        watchdog = NodeWatchdog(login, host: host, port: port)
         probe = SQLRunner(
             login.configuration(host: host, port: port, initStatements: GaleraProbe.initStatements),
             deadline: probeDeadline, name: "probe-\(endpoint.host):\(endpoint.port)")
@@ -50,7 +73,6 @@ package final class SiteEndpoint {
 
     func saw(_ seen: GaleraObservation, roundTripMS: Double) {
         observation = seen
-        observedAt = Consensus.now
         self.roundTripMS = roundTripMS
     }
 
@@ -61,9 +83,14 @@ package final class SiteEndpoint {
     }
 
     /// - Returns: whether the verdict changed.
-    func judge(_ sample: ProbeSample) -> Bool { tracker.handle(sample, now: Consensus.now) }
+    func judge(_ sample: ProbeSample, begun: ClusterCore.Instant) -> Bool {
+        probedAt = begun
+        return tracker.handle(sample, now: Consensus.now)
+    }
 
     func close() {
+        polling?.cancel()
+        watchdog.close()
         repairing?.cancel()
         probe.close()
         control.close()

@@ -3,6 +3,7 @@ import Foundation
 import MariaDBClient
 import NodeRuntime
 import Probes
+import WANLink
 
 /// Makes a running Galera cluster ready for a bridge, as far as that needs no restart. May be repeated.
 ///
@@ -45,17 +46,22 @@ package struct SitePreparation {
         defer { for node in nodes { node.session.close() } }
         try checkCluster(nodes)
         let domain = try domain(nodes)
+        try refuseFilters(nodes)
         let serverID = serverID(nodes, domain)
+        let hosts = try agentHosts(nodes)
         for (index, node) in nodes.enumerated() {
-            try makeAccount(agent.user, password, node)
+            try makeAccount(agent.user, password, hosts: hosts, node)
             try set(index, node, domain: domain, serverID: serverID)
         }
         // Only a session that writes counts; the agent closes the site that is fed.
-        if try nodes[0].session.query("SELECT @@read_only").scalar == "0" { try align(nodes[0], domain: domain) }
+        let isWritable = try nodes[0].session.query("SELECT @@read_only + 0").scalar == "0"
+        if isWritable { try align(nodes[0], domain: domain) }
         let restarts = nodes.filter { node in
             GaleraSetting.lacking(node.settings).contains { !$0.isDynamic }
         }.map(\.name)
-        return Outcome(optionFile: optionFile(nodes, domain: domain, serverID: serverID), restarts: restarts)
+        // No agent runs yet that could make the restarted nodes writable again.
+        let fencing = restarts.isEmpty || !isWritable ? Self.readOnlyOption : Self.readOnlyReminder
+        return Outcome(optionFile: optionFile(nodes, domain: domain, serverID: serverID) + fencing, restarts: restarts)
     }
 
     private static let names =
@@ -64,24 +70,33 @@ package struct SitePreparation {
         ]
 
     private func connect() throws -> [Node] {
-        try configuration.galera.endpoints.map { endpoint in
-            let name = "\(endpoint.host):\(endpoint.port)"
-            let login = administrator.configuration(host: endpoint.host, port: endpoint.port, initStatements: [])
-            do throws(SQLError) {
-                let session = try SQLSession(login)
-                return Node(
-                    name: name, login: login, session: session,
-                    settings: try DatabaseProbe.variables(session, Self.names))
-            } catch {
-                throw CommandFailure(
-                    """
-                    cannot log in at \(name) as \(administrator.user): \(error.message)
-                    If administrators may log in only on the nodes themselves, run `sudo mariadb` on one of them, and there:
-                      CREATE USER wolfscale_setup@'%' IDENTIFIED BY 'a password';
-                      GRANT ALL PRIVILEGES ON *.* TO wolfscale_setup@'%' WITH GRANT OPTION;
-                    Then run this command with --admin wolfscale_setup, and drop that account afterwards
-                    """)
-            }
+        let survey = NodeSurvey(from: configuration.galeraAddresses, login: administrator)
+        if let (address, error) = survey.failures.first {
+            throw CommandFailure(
+                """
+                cannot log in at \(address) as \(administrator.user): \(error.message)
+                If administrators may log in only on the nodes themselves, run `sudo mariadb` on one of them, and there:
+                  CREATE USER wolfscale_setup@'%' IDENTIFIED BY 'a password';
+                  GRANT ALL PRIVILEGES ON *.* TO wolfscale_setup@'%' WITH GRANT OPTION;
+                Then run this command with --admin wolfscale_setup, and drop that account afterwards
+                """)
+        }
+        if let member = survey.unreachableMembers.first { throw CommandFailure(member) }
+        return try survey.nodes.map {
+            Node(
+                name: $0.name, login: $0.login, session: $0.session,
+                settings: try DatabaseProbe.variables($0.session, Self.names))
+        }
+    }
+
+    private func refuseFilters(_ nodes: [Node]) throws {
+        // This command sets wsrep_gtid_mode itself.
+        let found = try nodes.flatMap { node in
+            try ReplicationFilter.read(node.session).filter { $0.name != "wsrep_gtid_mode" }
+                .map { "\(node.name): \($0.effect); \($0.remedy)" }
+        }
+        guard found.isEmpty else {
+            throw CommandFailure((found + ["Then run this command again"]).joined(separator: "\n"))
         }
     }
 
@@ -94,11 +109,6 @@ package struct SitePreparation {
                 throw CommandFailure("\(node.name) is not in a Galera cluster that works; start the cluster first")
             }
             clusters.insert(value("wsrep_cluster_state_uuid"))
-            guard value("wsrep_cluster_size") == "\(nodes.count)" else {
-                throw CommandFailure(
-                    "the cluster of \(node.name) has \(value("wsrep_cluster_size")) nodes, and \(configuration.file ?? "the configuration") "
-                        + "has \(nodes.count) [[galera.endpoint]]; list all of them")
-            }
         }
         guard clusters.count == 1 else {
             throw CommandFailure("the nodes in [[galera.endpoint]] belong to \(clusters.count) different clusters")
@@ -118,23 +128,42 @@ package struct SitePreparation {
 
     // MARK: On each node
 
-    private func makeAccount(_ user: String, _ password: String, _ node: Node) throws(SQLError) {
+    /// The addresses by which the nodes see this host. A state transfer copies one node's accounts to another, so each node
+    /// gets all of them.
+    private func agentHosts(_ nodes: [Node]) throws -> [String] {
+        let hosts = try nodes.compactMap { try $0.session.query("SELECT SUBSTRING_INDEX(USER(), '@', -1)").scalar }
+        return Set(hosts).sorted()
+    }
+
+    private func makeAccount(_ user: String, _ password: String, hosts: [String], _ node: Node) throws(SQLError) {
         var login = node.login
         (login.user, login.password) = (user, password)
-        if let session = try? SQLSession(login) {
-            defer { session.close() }
-            if try GaleraChecks.mayDoEverything(session) { return }
-        }
-        let account = "\(SQLSession.quoted(user))@'%'"
+        if try isLimitedAndComplete(login) { return }
         let secret = try node.session.escape(password)
-        for statement in [
-            "SET SESSION wsrep_on = OFF, sql_log_bin = 0",
-            "CREATE USER IF NOT EXISTS \(account) IDENTIFIED BY '\(secret)'",
-            "ALTER USER \(account) IDENTIFIED BY '\(secret)'",
-            "GRANT ALL PRIVILEGES ON *.* TO \(account) WITH GRANT OPTION",
-            "SET SESSION wsrep_on = ON, sql_log_bin = 1",
-        ] { try node.session.query(statement) }
-        say("\(node.name): made the account \(user)")
+        try node.session.query("SET SESSION wsrep_on = OFF, sql_log_bin = 0")
+        for host in hosts {
+            let account = "\(SQLSession.quoted(user))@\(SQLSession.quoted(host))"
+            try node.session.query("CREATE USER IF NOT EXISTS \(account) IDENTIFIED BY '\(secret)'")
+            try node.session.query("ALTER USER \(account) IDENTIFIED BY '\(secret)'")
+            try node.session.query("GRANT ALL PRIVILEGES ON *.* TO \(account) WITH GRANT OPTION")
+        }
+        try node.session.query("SET SESSION wsrep_on = ON, sql_log_bin = 1")
+        say("\(node.name): made the account \(user) for \(hosts.joined(separator: ", "))")
+        let unlimited = try node.session.query(
+            "SELECT 1 FROM mysql.global_priv WHERE User = '\(try node.session.escape(user))' AND Host = '%'")
+        guard unlimited.scalar != nil else { return }
+        // Views, routines and other programs may depend on it.
+        say(
+            "\(node.name): the agent no longer needs \(user)@'%'. Unless something else uses it, run there: "
+                + "SET SESSION wsrep_on = OFF, sql_log_bin = 0; DROP USER \(SQLSession.quoted(user))@'%'")
+    }
+
+    /// Whether the login reaches an account with all privileges that is limited to certain hosts.
+    private func isLimitedAndComplete(_ login: SQLConfiguration) throws(SQLError) -> Bool {
+        guard let session = try? SQLSession(login) else { return false }
+        defer { session.close() }
+        let isLimited = try session.query("SELECT CURRENT_USER()").scalar?.hasSuffix("@%") == false
+        return isLimited ? try GaleraChecks.mayDoEverything(session) : false
     }
 
     private func set(_ index: Int, _ node: Node, domain: UInt32, serverID: String) throws(SQLError) {
@@ -196,11 +225,20 @@ package struct SitePreparation {
         wsrep_gtid_domain_id = \(domain)
         skip_slave_start = ON
         expire_logs_days = 7
-        # Add this once the agent runs. A restarted node then takes no writes before the agent has looked at it.
-        # read_only = ON
 
         """
     }
+
+    private static let readOnlyOption = """
+        # A restarted node takes no writes until the agent of the primary site allows them.
+        read_only = ON
+
+        """
+
+    private static let readOnlyReminder = """
+        # After the restarts, run `wolfscale bridge prepare` again. It completes this file.
+
+        """
 }
 
 /// Where an agent writes when it needs a transaction of its own.

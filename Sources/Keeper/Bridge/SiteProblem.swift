@@ -8,6 +8,8 @@ package struct SiteProblem: Sendable, Equatable {
     package var action: String?
     /// What a person can do.
     package var advice: String?
+    /// The site works, but some writes do not cross the bridge. Load balancers must keep using it.
+    var isAlarm = false
 
     /// What is known of the site at one moment.
     struct View: Sendable, Equatable {
@@ -26,6 +28,22 @@ package struct SiteProblem: Sendable, Equatable {
         var other: String
         /// With one, the writes move by themselves.
         var hasWitness = false
+        var awaitedLease: AwaitedLease?
+        /// Nodes that form a cluster with another UUID.
+        var otherCluster: [String] = []
+        var filters: [Filter] = []
+        /// The last transaction of each GTID domain that the other site does not get.
+        var unshipped: [GTID] = []
+    }
+
+    struct AwaitedLease: Sendable, Equatable {
+        var site: String
+        var seconds: Int
+    }
+
+    struct Filter: Sendable, Equatable {
+        var node: String
+        var setting: ReplicationFilter
     }
 
     enum Standstill: Sendable, Equatable {
@@ -35,6 +53,8 @@ package struct SiteProblem: Sendable, Equatable {
         case fullLog
         /// The node can't fetch the log from its agent.
         case fetching(reason: String)
+        /// The channel was restarted, and has applied nothing since.
+        case restarting(reason: String)
         /// The channel runs and applies nothing.
         case applying
     }
@@ -42,13 +62,20 @@ package struct SiteProblem: Sendable, Equatable {
     /// - Returns: nil while the site does its part, or is just about to.
     static func find(_ view: View) -> SiteProblem? {
         let retry = "trying again"
+        if view.noNode != nil, !view.otherCluster.isEmpty {
+            return SiteProblem(
+                reason:
+                    "the Galera cluster has a new UUID, as after a bootstrap without grastate.dat, so nothing crosses the bridge",
+                advice: "run `wolfscale bridge retry` there; it discards no writes")
+        }
         if let noNode = view.noNode { return lostDatabases(noNode, view) }
         switch view.state {
         case .sourcing(.running, _):
             if let standstill = view.standstill { return standsStill(standstill, view) }
             return view.isWritable
-                ? nil : SiteProblem(reason: "all Galera nodes of this site are read-only", action: "opening them")
-        case .following(.running): return view.standstill.flatMap { standsStill($0, view) }
+                ? alarm(view)
+                : SiteProblem(reason: "all Galera nodes of this site are read-only", action: "opening them")
+        case .following(.running): return view.standstill.flatMap { standsStill($0, view) } ?? alarm(view)
         case .sourcing(.searching(let reason), _):
             return SiteProblem(
                 reason: "what is written at this site does not reach \(view.other): \(reason)", action: retry)
@@ -58,7 +85,7 @@ package struct SiteProblem: Sendable, Equatable {
             return SiteProblem(
                 reason: "replication stopped at \(reason)",
                 advice:
-                    "correct the row or the schema at this site, then run `wolfscale bridge retry` there; nothing is skipped"
+                    "correct the row, the schema or the setting at this site, then run `wolfscale bridge retry` there; nothing is skipped"
             )
         case .fenced(let reason):
             return SiteProblem(
@@ -77,8 +104,37 @@ package struct SiteProblem: Sendable, Equatable {
             return SiteProblem(
                 reason: "what is written at this site does not reach \(view.other) yet", action: "connecting")
         case .waiting, .following, .promoting, .draining, .stopped:
-            return SiteProblem(reason: "this site is \(view.state.name)")
+            guard let lease = view.awaitedLease else { return SiteProblem(reason: "this site is \(view.state.name)") }
+            return SiteProblem(
+                reason: "this site takes no writes yet, because the site of \(lease.site) may still be writable",
+                action: "waiting \(lease.seconds) s for its lease to expire")
         }
+    }
+
+    /// Writes that the cluster commits, and that do not reach the other site.
+    private static func alarm(_ view: View) -> SiteProblem? {
+        let reload = "`wolfscale bridge reload` at the standby site"
+        if !view.otherCluster.isEmpty {
+            return SiteProblem(
+                reason:
+                    "\(view.otherCluster.joined(separator: ", ")) is writable in another Galera cluster, whose writes are not shipped",
+                advice: "stop MariaDB there, save what was written, and let it rejoin this cluster", isAlarm: true)
+        }
+        if let filter = view.filters.first {
+            return SiteProblem(
+                reason: "on \(filter.node), \(filter.setting.effect)",
+                advice: "\(filter.setting.remedy). Then run `wolfscale verify`, and if the sites differ, \(reload)",
+                isAlarm: true)
+        }
+        guard !view.unshipped.isEmpty else { return nil }
+        return SiteProblem(
+            reason:
+                "the cluster has committed transactions in a GTID domain that the bridge does not ship, and \(view.other) lacks "
+                + "them (through \(view.unshipped.map(\.description).joined(separator: ", "))). They come from another "
+                + "replica channel, or from a replayed binlog",
+            advice:
+                "stop that channel and run \(reload). To keep the channel, let both sites replicate from its source",
+            isAlarm: true)
     }
 
     /// "a1 and a2 are unreachable; a3 is mismatched: …". Why a node is unreachable mostly says so once more.
@@ -130,9 +186,13 @@ package struct SiteProblem: Sendable, Equatable {
             SiteProblem(
                 reason: "nothing arrives at this site, because its node cannot fetch the log from the agent: \(reason)",
                 action: "trying again", advice: "check `relay.advertise_address`, and that the nodes reach that port")
+        case .restarting(let reason):
+            SiteProblem(
+                reason: "the replica channel has applied nothing since it stopped: \(reason)", action: "restarting it",
+                advice: "read the node's error log")
         case .applying:
             SiteProblem(
-                reason: "this site has applied nothing for over a minute, although the log has more",
+                reason: "this site has applied nothing for over 10 seconds, although the log has more",
                 action: "waiting for the transaction under way",
                 advice: "look for a lock or a long statement by SHOW PROCESSLIST on the node")
         }

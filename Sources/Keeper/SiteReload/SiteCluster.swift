@@ -47,10 +47,9 @@ package struct SiteCluster {
         guard members.count == seen.count else {
             throw KeeperError.wrongState("the nodes in [[galera.endpoint]] belong to different clusters")
         }
-        guard members.count >= best.observation.clusterSize, members.count == usable.count else {
-            throw KeeperError.wrongState(
-                "the cluster has \(best.observation.clusterSize) nodes, and \(usable.count) of those in [[galera.endpoint]] are ready. All "
-                    + "are needed")
+        let size = best.observation.members?.count { !$0.isArbitrator } ?? best.observation.clusterSize
+        guard members.count >= size, members.count == usable.count else {
+            throw KeeperError.wrongState("the cluster has \(size) nodes, and \(usable.count) are ready. All are needed")
         }
         if let known = bridge.identity, known.domain != best.observation.domain {
             throw KeeperError.wrongState(
@@ -71,10 +70,42 @@ package struct SiteCluster {
         (self.stateID, self.domain) = (stateID, domain)
     }
 
+    /// What a cluster with a new UUID holds in its own GTID domain, compared with the log.
+    package enum History {
+        /// Its binlogs continue where the log ends, so what it wrote since can be shipped or exported as usual.
+        case continuesLog
+        /// Its binlogs hold no writes of its own.
+        case empty
+        /// It has writes, and their GTIDs may be those of other transactions in the log.
+        case unrelated
+    }
+
+    package func history(after logged: GTIDPosition) async throws -> History {
+        var result = History.empty
+        for endpoint in [endpoint] + others {
+            let seen = try await bridge.look(at: endpoint)
+            let own = seen.binlogState.position[domain]?.sequence ?? 0
+            let start = seen.binlogStart?[domain]?.sequence ?? 0
+            let last = logged[domain]?.sequence ?? 0
+            // Galera counts from 0 under a new UUID. If the GTIDs began anew too, they have not overtaken that count.
+            let keptCounting = last == 0 || own > seen.lastCommitted
+            if keptCounting, start <= last, last <= own { return .continuesLog }
+            if own > start { result = .unrelated }
+        }
+        return result
+    }
+
+    /// The site's present identity under this cluster's UUID.
+    package func renaming(_ known: GaleraIdentity) -> GaleraIdentity {
+        var identity = known
+        identity.stateID = stateID
+        return identity
+    }
+
     /// Nobody writes, and no channel of ours applies anything.
     func close() async throws {
         let failures = await bridge.site.failures(at: [endpoint] + others) { endpoint in
-            try await GaleraSite.setReadOnly(true, runsEvents: false, at: endpoint)
+            try await GaleraSite.fence(endpoint)
             try await ChannelControl.remove(at: endpoint)
         }
         guard failures.isEmpty else {
@@ -121,9 +152,15 @@ package struct SiteCluster {
         for endpoint in [endpoint] + others {
             let seen = try await bridge.look(at: endpoint)
             var target = GTIDPosition(seen.slavePosition.gtids.filter { !domains.contains($0.domain) })
-            for gtid in position.gtids where domains.contains(gtid.domain) { target.advance(to: gtid) }
+            // With the domains of other sources: they show the primary site that the copy has those transactions.
+            for gtid in position.gtids where !GaleraSetting.isLocalDomain(gtid.domain, ofAny: domains) {
+                target.advance(to: gtid)
+            }
             // A server refuses a position before what its own log holds.
-            if let own = seen.binlogPosition[domain] { target.advance(to: own) }
+            for own in seen.binlogPosition.gtids
+            where own.domain == domain || target[own.domain] != nil && !domains.contains(own.domain) {
+                target.advance(to: own)
+            }
             try await endpoint.control.run(deadline: .seconds(15)) { [target] session throws(SQLError) in
                 try session.query("SET GLOBAL gtid_slave_pos = '\(target)'")
             }

@@ -143,6 +143,8 @@ package final class SiteReload: NodePart {
         let last = try await cluster.lastWrite()
         try await setGalera(cluster.identity(accepting: last), waits: true)
         try await cluster.finish(at: position, domains: bridge.domains, with: last)
+        // What other sources wrote here before is gone.
+        bridge.site.memory.foreignBaseline = nil
         bridge.retry()
         logger.notice("the other site's data is loaded", metadata: ["position": "\(position)"])
         context.record("site.reload", "finished, at \(position)")
@@ -194,6 +196,13 @@ package final class SiteReload: NodePart {
         if try await wasSetBack(endpoint) { return try await bridge.exportOrphans(from: endpoint, wasSetBack: true) }
         guard case .orphans = try await bridge.compare(endpoint, through: .zero) else { return nil }
         return try await bridge.exportOrphans(from: endpoint)
+    }
+
+    /// Fences a cluster with a new UUID, and exports all that it wrote itself.
+    package func exportOwnWrites(of cluster: SiteCluster) async throws {
+        try await cluster.close()
+        let export = try await bridge.exportOrphans(from: cluster.endpoint, wasSetBack: true)
+        context.record("bridge.retry", "the writes of the new cluster are exported to \(export.directory)")
     }
 
     /// Whether the cluster wrote under GTIDs that the log has already.

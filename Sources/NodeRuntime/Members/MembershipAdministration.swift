@@ -54,9 +54,12 @@ package final class MembershipAdministration {
         if let reason = membership.galeraObstacle(to: applicant) { return .refused(reason: reason) }
         let texts = [applicant.id, applicant.site, applicant.address, applicant.api]
         if let reason = Self.obstacle(to: texts, applicant.galera) { return .refused(reason: reason) }
-        // What it wrote itself before, as its accounts, is its own: the other site need not have it.
+        let logged = try consensus.log.state(through: consensus.raft.committed).position
         let galera = applicant.galera.map {
-            GaleraIdentity(stateID: $0.stateID, domain: $0.domain, baseline: "", accepted: $0.baseline)
+            // What a new site wrote before, such as its accounts, stays its own. A site that was the primary once may hold
+            // confirmed writes that were never shipped: they must be found as orphans.
+            let accepted = logged[$0.domain] == nil ? $0.baseline : nil
+            return GaleraIdentity(stateID: $0.stateID, domain: $0.domain, baseline: "", accepted: accepted)
         }
         let joining = Member(
             id: applicant.id, number: NodeNumber(1), role: applicant.role, site: applicant.site,

@@ -3,7 +3,7 @@ import ClusterCore
 /// What an endpoint is good for.
 public enum EndpointVerdict: String, Sendable, Hashable, Codable, CaseIterable {
     case healthy
-    /// In its cluster and in sync, but under strain.
+    /// In its cluster and in sync, but under strain, or with a replication filter.
     case degraded
     /// Gives its state to another node: the last resort.
     case donor
@@ -101,6 +101,7 @@ public struct EndpointAssessment: Sendable, Hashable {
             return Self(.joining, "it is \(seen.localStateComment.isEmpty ? "starting" : seen.localStateComment)")
         }
         if seen.isDesynced { return Self(.desynced, "wsrep_desync is ON") }
+        if let filter = seen.filters.first { return Self(.degraded, "\(filter.name) is \(filter.value)") }
         if seen.receiveQueue > receiveQueueMax {
             return Self(.degraded, "\(seen.receiveQueue) write sets wait to be applied")
         }

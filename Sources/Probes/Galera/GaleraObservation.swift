@@ -25,7 +25,7 @@ public struct GaleraObservation: Sendable, Hashable {
     public var nodeID: String
     public var nodeName: String
     /// `mysql.wsrep_cluster_members`; nil while the node doesn't let it be read.
-    public var members: Set<String>?
+    public var members: [GaleraMember]?
     public var receiveQueue: Int
     /// `wsrep_flow_control_paused_ns`: grows while writes are held back.
     public var flowControlPausedNs: UInt64
@@ -46,6 +46,12 @@ public struct GaleraObservation: Sendable, Hashable {
     /// The channel of the bridge; nil when this node has none.
     public var channel: ReplicaChannel?
     public var versionText: String
+    /// `gtid_domain_id`: the domain of transactions that stay on this node.
+    public var localDomain: UInt32 = 0
+    /// `wsrep_max_ws_size` and `wsrep_max_ws_rows`; 0 is no limit.
+    public var writeSetBytesMax: UInt64 = 0
+    public var writeSetRowsMax: UInt64 = 0
+    public var filters: [ReplicationFilter] = []
 
     /// All that is in the binlog or was applied.
     public var position: GTIDPosition {
@@ -54,4 +60,22 @@ public struct GaleraObservation: Sendable, Hashable {
         position.advance(to: binlogState.position)
         return position
     }
+}
+
+/// A row of `mysql.wsrep_cluster_members`.
+public struct GaleraMember: Sendable, Hashable {
+    /// Its `wsrep_gcomm_uuid`, which may change when it restarts.
+    public var id: String
+    public var name: String
+    /// `wsrep_node_incoming_address`: `host:port`, or `AUTO` if the node could not determine it.
+    public var address: String
+
+    public init(id: String, name: String, address: String) {
+        self.id = id
+        self.name = name
+        self.address = address
+    }
+
+    /// garbd has a vote, but no data and no address for clients.
+    public var isArbitrator: Bool { address.isEmpty }
 }

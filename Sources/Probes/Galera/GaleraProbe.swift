@@ -13,10 +13,11 @@ public enum GaleraProbe {
         @@gtid_binlog_state AS gtid_binlog_state, @@wsrep_on AS wsrep_on, @@wsrep_desync AS wsrep_desync, \
         @@wsrep_reject_queries AS wsrep_reject_queries, @@wsrep_gtid_domain_id AS wsrep_gtid_domain_id, \
         @@wsrep_sst_donor_rejects_queries AS wsrep_sst_donor_rejects_queries, @@wsrep_node_name AS wsrep_node_name, \
-        @@event_scheduler AS event_scheduler
+        @@event_scheduler AS event_scheduler, @@GLOBAL.gtid_domain_id AS gtid_domain_id, \
+        @@wsrep_max_ws_size AS wsrep_max_ws_size, @@wsrep_max_ws_rows AS wsrep_max_ws_rows
         """
 
-    /// Five statements. Blocks: call it from a runner's thread.
+    /// Blocks: call it from a runner's thread.
     /// - Parameter channel: the name of the bridge's replica channel.
     public static func observe(_ session: SQLSession, channel: String) throws(SQLError) -> GaleraObservation {
         let variables = Answer(try session.query(Self.variables).dictionaries.first ?? [:])
@@ -24,7 +25,9 @@ public enum GaleraProbe {
         guard variables.flag("wsrep_on") else {
             throw SQLError(kind: .client, message: "this server is not a Galera node (wsrep_on is OFF)")
         }
-        let channels = try session.query("SHOW ALL SLAVES STATUS").dictionaries.map { ReplicaChannel($0) }
+        let channel = try session.query("SHOW ALL SLAVES STATUS").dictionaries.first {
+            $0["Connection_name"] == channel
+        }
         return GaleraObservation(
             isPrimaryComponent: status.text("wsrep_cluster_status") == "Primary",
             clusterStatus: status.text("wsrep_cluster_status"), localState: status.number("wsrep_local_state"),
@@ -44,8 +47,11 @@ public enum GaleraProbe {
             binlogPosition: try variables.parsed("gtid_binlog_pos") { GTIDPosition($0) },
             binlogState: try variables.parsed("gtid_binlog_state") { GTIDState($0) },
             binlogStart: try binlogStart(session), isReadOnly: variables.flag("read_only"),
-            runsEvents: variables.flag("event_scheduler"), channel: channels.first { $0.name == channel },
-            versionText: variables.text("version"))
+            runsEvents: variables.flag("event_scheduler"), channel: channel.map { ReplicaChannel($0) },
+            versionText: variables.text("version"), localDomain: variables.number("gtid_domain_id"),
+            writeSetBytesMax: variables.number("wsrep_max_ws_size"),
+            writeSetRowsMax: variables.number("wsrep_max_ws_rows"),
+            filters: try ReplicationFilter.read(session, channel: channel))
     }
 
     /// Waits until the node has applied all that the cluster had certified when this began, then looks.
@@ -54,6 +60,16 @@ public enum GaleraProbe {
         try session.query("SELECT COUNT(*) FROM mysql.gtid_slave_pos")
         try session.query("SET SESSION wsrep_sync_wait=0")
         return try observe(session, channel: channel)
+    }
+
+    /// Whether the node started with `read_only` on; nil if the setting was changed since.
+    public static func startedReadOnly(_ session: SQLSession) throws(SQLError) -> Bool? {
+        try session.query(
+            """
+            SELECT GLOBAL_VALUE FROM information_schema.SYSTEM_VARIABLES \
+            WHERE VARIABLE_NAME = 'READ_ONLY' AND GLOBAL_VALUE_ORIGIN <> 'SQL'
+            """
+        ).scalar.map { $0 != "OFF" }
     }
 
     /// The oldest binary log begins with a list of what came before it.
@@ -69,9 +85,12 @@ public enum GaleraProbe {
     }
 
     /// The table is not to be read while a node takes its state from another.
-    private static func members(_ session: SQLSession) throws(SQLError) -> Set<String>? {
+    public static func members(_ session: SQLSession) throws(SQLError) -> [GaleraMember]? {
         do throws(SQLError) {
-            return Set(try session.query("SELECT node_uuid FROM mysql.wsrep_cluster_members").rows.compactMap { $0[0] })
+            return try session.query(
+                "SELECT node_uuid, node_name, node_incoming_address FROM mysql.wsrep_cluster_members"
+            )
+            .rows.map { GaleraMember(id: $0[0] ?? "", name: $0[1] ?? "", address: $0[2] ?? "") }
         } catch {
             if error.kind == .server { return nil }
             throw error

@@ -61,6 +61,9 @@ public final class MySQLProxy: Service {
     /// wait when that is over. Without a first call they never do.
     public func trustLeader(for time: TimeAmount) { shared.trustLeader(until: .now() + time) }
 
+    /// On a bridge with automatic failover, no command goes to the primary site after `deadline`. Nil sets no limit.
+    public func setSiteLease(until deadline: NIODeadline?) { shared.setSiteLease(until: deadline) }
+
     /// How many clients there may be.
     public var connectionsMax: Int { configuration.connectionsMax }
 

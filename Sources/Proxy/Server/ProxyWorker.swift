@@ -163,6 +163,18 @@ package final class ProxyShared: Sendable {
     /// Whether the leader is known to be the only one at this moment.
     var trustsLeader: Bool { NIODeadline.now().uptimeNanoseconds < lease.load(ordering: .acquiring) }
 
+    private let siteLease = Atomic<UInt64>(UInt64.max)
+
+    func setSiteLease(until deadline: NIODeadline?) {
+        siteLease.store(deadline?.uptimeNanoseconds ?? .max, ordering: .releasing)
+    }
+
+    var hasSiteLease: Bool {
+        let expiry = siteLease.load(ordering: .acquiring)
+        // Without a lease to check, no command pays for reading the clock.
+        return expiry == .max || NIODeadline.now().uptimeNanoseconds < expiry
+    }
+
     /// A new session's place; nil when all are taken.
     func admit(_ make: (UInt32) -> ProxySession) -> ProxySession? {
         state.withLockedValue { state in

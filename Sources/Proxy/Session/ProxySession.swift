@@ -91,7 +91,8 @@ final class ProxySession: ChannelInboundHandler, @unchecked Sendable {  // all s
         AvailableServers(
             leaderEpoch: view.leader?.epoch,
             hasReplica: secret != .relayed && view.replicas.contains { mayTry($0.address) },
-            isLeaderCertain: machine.consistency != .leader || worker.shared.trustsLeader)
+            isLeaderCertain: machine.consistency != .leader || worker.shared.trustsLeader,
+            hasLease: worker.shared.hasSiteLease)
     }
 
     func carryOut(_ action: SessionMachine.Action) {

@@ -8,6 +8,8 @@ struct AvailableServers: Equatable {
     var hasReplica = false
     /// No other leader can have been elected in the meantime.
     var isLeaderCertain = true
+    /// False once the lease of a bridge's primary site has expired: another site may be taking the writes.
+    var hasLease = true
 }
 
 /// Chooses the database for a command by what the session's connections hold.

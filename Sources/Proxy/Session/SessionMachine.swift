@@ -210,6 +210,7 @@ struct SessionMachine {
             case .replica: replica?.missing(settings, at: place, writes: false)
             }
         if let step { return run(step, at: place) }
+        if place == .leader, !servers.hasLease { return isWaitOver ? awaitLeader() : .pause }
         if consistency == .leader, request.summary.verb == .select, !isInTransaction, !servers.isLeaderCertain {
             // Another leader may have been elected, and have written.
             return isWaitOver ? awaitLeader() : .pause

@@ -66,7 +66,7 @@ import Testing
         let source = summary(.offline, .active, bridge: true)
         #expect(source.hasPrefix("No contact with db1, which takes the writes"))
         let capture = summary(.stalled, .active, bridge: true)
-        #expect(capture.hasPrefix("Degraded: applications write at db1, but nothing crosses the bridge."))
+        #expect(capture.hasPrefix("Degraded: applications write at db1, but not all writes cross the bridge."))
         let leaderless = summary(.active, .active, leader: nil, bridge: true)
         #expect(leaderless.hasPrefix("No leader: nothing crosses the bridge."))
     }

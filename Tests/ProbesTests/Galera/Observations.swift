@@ -9,7 +9,7 @@ func healthyNode(
     var seen = GaleraObservation(
         isPrimaryComponent: true, clusterStatus: "Primary", localState: 4, localStateComment: "Synced", isReady: true,
         isConnected: true, isDesynced: false, rejectsQueries: "NONE", donorRejectsQueries: false, stateID: "cluster-a",
-        confID: 7, clusterSize: 3, nodeID: "node-1", nodeName: "a1", members: ["node-1", "node-2", "node-3"],
+        confID: 7, clusterSize: 3, nodeID: "node-1", nodeName: "a1", members: nil,
         receiveQueue: 0, flowControlPausedNs: 0, lastCommitted: 100, certificationFailures: 0, serverID: 101, domain: 1,
         slavePosition: GTIDPosition(), binlogPosition: GTIDPosition(), binlogState: GTIDState(), isReadOnly: false,
         channel: nil, versionText: "10.11.19-MariaDB")

@@ -126,6 +126,16 @@ public final class BridgeLab: @unchecked Sendable {
         }
     }
 
+    /// Waits until the node enforces a lease.
+    public func waitUntilLeased(_ node: GaleraNode) throws {
+        let session = try node.administrator()
+        defer { session.close() }
+        try Lab.eventually("\(node.name) has a lease") {
+            try session.query("SELECT 1 FROM information_schema.PROCESSLIST WHERE INFO LIKE 'DO ''wolfscale lease%'")
+                .scalar != nil
+        }
+    }
+
     /// The agent whose site takes writes, and its cluster.
     public func primary() throws -> (agent: LabNode, cluster: GaleraCluster) {
         for (agent, cluster) in [(agentA, a), (agentB, b)] + moreSites.map({ ($0.agent, $0.cluster) })

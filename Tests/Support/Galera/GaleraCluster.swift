@@ -12,6 +12,7 @@ public final class GaleraCluster: @unchecked Sendable {
     public private(set) var nodes: [GaleraNode] = []
     /// Of the group communication: shorter than the defaults, as in one datacenter.
     let timeouts: String
+    private let options: [String]
 
     public static let quick =
         "evs.suspect_timeout=PT2S;evs.inactive_timeout=PT4S;evs.inactive_check_period=PT0.5S;"
@@ -34,16 +35,29 @@ public final class GaleraCluster: @unchecked Sendable {
         self.timeouts = timeouts
         domain = number
         serverID = Self.serverID(number)
+        self.options = options
         for index in 1...count {
             nodes.append(
                 try GaleraNode(
                     name: "\(name)\(index)", folder: "\(folder)/\(name)\(index)", place: place(index - 1)))
         }
-        let template = try GaleraTemplate.path(number)
-        for (index, node) in nodes.enumerated() {
-            try node.prepare(cluster: self, gtidDomain: number * 100 + index + 1, template: template, options: options)
-            try setSafeToBootstrap(node, index == 0)
-        }
+        for index in nodes.indices { try prepare(index) }
+    }
+
+    private func prepare(_ index: Int) throws {
+        let template = try GaleraTemplate.path(domain)
+        try nodes[index].prepare(
+            cluster: self, gtidDomain: domain * 100 + index + 1, template: template, options: options)
+        try setSafeToBootstrap(nodes[index], index == 0)
+    }
+
+    /// Adds a node that no agent's configuration lists. It is not started.
+    public func addNode() throws -> GaleraNode {
+        let name = "\(name)\(nodes.count + 1)"
+        let node = try GaleraNode(name: name, folder: "\(folder)/\(name)")
+        nodes.append(node)
+        try prepare(nodes.count - 1)
+        return node
     }
 
     /// The nodes keep the one that the cluster's GTIDs began with (it lies in InnoDB), so the template has it too.

@@ -1,0 +1,153 @@
+/// Records in the membership that the Galera nodes of a member's site may be writable.
+public struct LeaseRecord: Sendable, Hashable, Codable {
+    /// How long the nodes stay writable after their agent last heard from a majority.
+    public var durationMS: UInt64
+    /// The term in which the agent announced a clean restart, which extends the lease by ``SiteLease/restartGrace``.
+    public var restartTerm: Term?
+
+    public init(durationMS: UInt64, restartTerm: Term? = nil) {
+        self.durationMS = durationMS
+        self.restartTerm = restartTerm
+    }
+
+    var duration: Duration { .milliseconds(durationMS) }
+}
+
+/// Decides when a site of a bridge with automatic failover may be writable. A pure value over ``Raft``. (B7)
+///
+/// The Galera nodes enforce the lease: each makes itself read-only at the expiry that its agent last gave it.
+///
+/// - A site becomes writable only after its ``LeaseRecord`` is committed, so every later leader knows of it.
+/// - The lease runs from the last heartbeat that a majority answered. Every later leader is elected after that moment.
+/// - A new leader waits out the recorded lease from its own election, and then replaces the record.
+public struct SiteLease: Sendable {
+    public enum Status: Sendable, Hashable {
+        /// No other site can take over automatically, so the nodes need no lease.
+        case notRequired
+        /// Another site may be writable until then.
+        case heldBy(NodeNumber, until: Instant)
+        /// This agent does not lead, or its record is not committed.
+        case missing
+        /// The nodes may be writable until then.
+        case held(until: Instant)
+    }
+
+    /// Shorter leases would expire on every hiccup of an agent.
+    public static let durationMin = Duration.seconds(4)
+    /// How long a site stays the primary while its agent restarts.
+    public static let restartGrace = Duration.seconds(30)
+    /// How long a node may need after the expiry to stop its writes.
+    public static let fencingTime = Duration.seconds(2)
+
+    public let duration: Duration
+    private var election: (term: Term, at: Instant)?
+    /// When this agent first saw each member's restart announcement.
+    private var restarts: [NodeNumber: (term: Term, at: Instant)] = [:]
+    /// When this agent proposed its own announcement: before any other member can have seen it.
+    private var announcement: (term: Term, at: Instant)?
+
+    public init(electionTimeout: Duration) { duration = max(electionTimeout, Self.durationMin) }
+
+    /// Call this regularly. Calling it late only makes this agent wait longer.
+    public mutating func observe(_ raft: Raft, now: Instant) {
+        if let term = raft.leadingTerm, election?.term != term { election = (term, now) }
+        for member in raft.membership.members {
+            guard let term = member.lease?.restartTerm, restarts[member.number]?.term != term else { continue }
+            restarts[member.number] = (term, now)
+        }
+    }
+
+    public func status(_ raft: Raft, now: Instant) -> Status {
+        guard let election, election.term == raft.leadingTerm, raft.noOpCommitted else {
+            return Self.isRequired(raft) ? .missing : .notRequired
+        }
+        let memberships = raft.membershipRecords.map(\.membership)
+        for member in memberships.flatMap(\.members) where member.number != raft.node {
+            guard let until = fencedAt(member, elected: election.at), now < until else { continue }
+            return .heldBy(member.number, until: until)
+        }
+        guard Self.isRequired(raft) else { return .notRequired }
+        let records = memberships.compactMap { $0[raft.node]?.lease }
+        guard records.count == memberships.count, let contact = raft.quorumContact else { return .missing }
+        var expiry = min(contact, now) + records.map(\.duration).reduce(duration, min)
+        if let announcement, records.allSatisfy({ $0.restartTerm == announcement.term }) {
+            expiry = max(expiry, announcement.at + Self.restartGrace)
+        }
+        return now < expiry ? .held(until: expiry) : .missing
+    }
+
+    /// Whether a majority could elect another site. A witness that is still catching up counts.
+    public static func isRequired(_ raft: Raft) -> Bool {
+        raft.membershipRecords.contains { record in
+            record.membership.voters.count > 2
+                || record.membership.members.contains { ($0.promoteTo ?? $0.role) == .witness }
+        }
+    }
+
+    /// Whether this agent should leave the leadership to a site whose agent is restarting.
+    public func awaitsRestart(_ raft: Raft, now: Instant) -> Bool {
+        raft.membership.members.contains { member in
+            member.number != raft.node && restartEnd(member).map { now < $0 } == true
+        }
+    }
+
+    // MARK: Changes of the record
+
+    /// What to propose so that this site may be writable; nil if nothing is to be proposed now.
+    ///
+    /// - Parameter mayShorten: Whether no node still has an expiry from an earlier run of this agent.
+    public func claim(_ raft: Raft, now: Instant, mayShorten: Bool) -> Membership? {
+        guard let election, election.term == raft.leadingTerm, raft.noOpCommitted, announcement == nil else {
+            return nil
+        }
+        if case .heldBy = status(raft, now: now) { return nil }
+        guard mayShorten || raft.membership[raft.node]?.lease == nil else { return nil }
+        return Self.recording(Self.isRequired(raft) ? record() : nil, in: raft)
+    }
+
+    /// What to propose once every node is read-only, so that the next site need not wait.
+    public func release(_ raft: Raft) -> Membership? {
+        guard var own = raft.membership[raft.node], own.lease != nil else { return nil }
+        own.lease = nil
+        return raft.membership.setting(own)
+    }
+
+    /// What to propose before a clean stop; nil if this site holds no lease.
+    public mutating func announceRestart(_ raft: Raft, now: Instant) -> Membership? {
+        guard case .held = status(raft, now: now), var own = raft.membership[raft.node] else { return nil }
+        if announcement?.term != raft.term { announcement = (raft.term, now) }
+        own.lease?.restartTerm = raft.term
+        return raft.membership.setting(own)
+    }
+
+    private func record() -> LeaseRecord { LeaseRecord(durationMS: UInt64(duration / .milliseconds(1))) }
+
+    /// The membership in which only this member has a record; nil if that is the present one.
+    private static func recording(_ record: LeaseRecord?, in raft: Raft) -> Membership? {
+        var changed = raft.membership
+        for var member in changed.members {
+            member.lease = member.number == raft.node ? record : nil
+            changed = changed.setting(member)
+        }
+        return changed.members == raft.membership.members ? nil : changed
+    }
+
+    // MARK: Waiting for another site
+
+    /// When the member's nodes are certain to be read-only; nil if it holds no lease.
+    private func fencedAt(_ member: Member, elected: Instant) -> Instant? {
+        guard let lease = member.lease else { return nil }
+        let expiry = max(elected + Self.allowingDrift(lease.duration), restartEnd(member) ?? .zero)
+        return expiry + Self.allowingDrift(Self.fencingTime)
+    }
+
+    private func restartEnd(_ member: Member) -> Instant? {
+        guard let term = member.lease?.restartTerm else { return nil }
+        // An announcement that was not observed yet has no known end.
+        guard let seen = restarts[member.number], seen.term == term else { return Instant(nanoseconds: .max) }
+        return seen.at + Self.allowingDrift(Self.restartGrace)
+    }
+
+    /// Clocks of different hosts may differ in speed by 5%.
+    private static func allowingDrift(_ duration: Duration) -> Duration { duration * 21 / 20 }
+}

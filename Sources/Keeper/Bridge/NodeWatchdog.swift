@@ -1,0 +1,157 @@
+import ClusterCore
+import MariaDBClient
+import NodeRuntime
+
+/// Makes one Galera node enforce the site's lease without the agent's help. (B7)
+///
+/// Each renewal starts a statement on the node that sleeps until the expiry. It then makes the node read-only, unless a newer
+/// such statement is running. The statements outlive their connections, so they work when the agent is dead, frozen or cut off.
+@NodeLoop
+final class NodeWatchdog {
+    /// The latest expiry that the node may have.
+    var expiry = ClusterCore.Instant.zero
+    /// Why the last renewal failed; nil if it succeeded.
+    private(set) var failure: String?
+    private let sessions: SQLPool
+    private var task: Task<Void, Never>?
+    private var lastAttempt = ClusterCore.Instant.zero
+
+    /// A session for each statement that is still sleeping.
+    static let renewalsPerLease = 4
+    private static let deadline = Duration.seconds(2)
+
+    init(_ login: SQLLogin, host: String, port: Int) {
+        // Without wsrep, the statements also run outside the primary component, and while queries are rejected.
+        let settings =
+            "SET SESSION wsrep_on = OFF, sql_log_bin = 0, sql_mode = '', time_zone = '+00:00', "
+            + "max_statement_time = 0, lock_wait_timeout = 1"
+        sessions = SQLPool(
+            login.configuration(host: host, port: port, initStatements: [settings]), size: Self.renewalsPerLease + 3,
+            queueMax: 2, deadline: Self.deadline, name: "lease-\(host):\(port)")
+    }
+
+    /// Leaves the statements running on the node.
+    func close() {
+        task?.cancel()
+        sessions.close(interrupting: true)
+    }
+
+    /// Renews in the background if the last renewal is older than `interval`, or failed.
+    func renew(until expiry: ClusterCore.Instant, every interval: Duration) {
+        start(after: failure == nil ? interval : interval / 4) { try await $0.arm(until: expiry) }
+    }
+
+    /// Ends the statements in the background, for a site that needs no lease any more.
+    func disarm() {
+        start(after: .seconds(1)) { watchdog in
+            try await watchdog.sessions.run { session throws(SQLError) in
+                for id in try session.query("SELECT ID \(Self.running)").rows.compactMap({ $0[0] }) {
+                    try session.query("KILL QUERY \(id)")
+                }
+            }
+            watchdog.expiry = .zero
+        }
+    }
+
+    private func start(after pause: Duration, _ body: @escaping @NodeLoop (NodeWatchdog) async throws -> Void) {
+        guard task == nil, Consensus.now >= lastAttempt + pause else { return }
+        lastAttempt = Consensus.now
+        task = Task {
+            do {
+                try await body(self)
+                failure = nil
+            } catch {
+                failure = "\(error)"
+                sessions.reset(interrupting: true)
+            }
+            task = nil
+        }
+    }
+
+    /// Returns when the node enforces `newExpiry`.
+    func arm(until newExpiry: ClusterCore.Instant) async throws {
+        // The expiry goes to the node in the node's own time, counted from an earlier reading of its clock. So a
+        // statement that is delayed on its way does not extend the lease.
+        let clock = try await sessions.run { session throws(SQLError) in
+            try session.query("SELECT UNIX_TIMESTAMP(SYSDATE(6))").scalar ?? ""
+        }
+        let milliseconds = Int(newExpiry.duration(since: Consensus.now) / .milliseconds(1))
+        guard Double(clock) != nil, milliseconds > 0 else { throw KeeperError.wrongState("the lease has expired") }
+        expiry = max(expiry, newExpiry)
+        let before = expiry
+        let statement = Self.statement(issuedAt: clock, milliseconds: milliseconds)
+        // Whether it started is checked below, and nobody waits for its end.
+        try sessions.enqueue { _ = try? $0.get().query(statement) }
+        let limit = ContinuousClock.now + Self.deadline
+        while try await !isRunning(issuedAt: clock) {
+            guard ContinuousClock.now < limit else { throw KeeperError.wrongState("the lease statement did not start") }
+            try await Task.sleep(for: .milliseconds(20))
+        }
+        // The newest statement overrides older ones, also those with a later expiry.
+        if expiry == before { expiry = newExpiry }
+    }
+
+    private func isRunning(issuedAt clock: String) async throws(SQLError) -> Bool {
+        try await sessions.run { session throws(SQLError) in
+            try session.query("SELECT 1 \(Self.running) AND \(Self.issueTime) = '\(clock)'").scalar != nil
+        }
+    }
+
+    // MARK: The statements
+
+    /// The end of a SELECT over the statements that are sleeping. Other accounts cannot imitate them.
+    private nonisolated static let running = """
+        FROM information_schema.PROCESSLIST WHERE USER = SUBSTRING_INDEX(USER(), '@', 1) \
+        AND INFO LIKE 'DO ''wolfscale lease %'
+        """
+    /// Unix time with microseconds has 17 characters, so it sorts as text.
+    private nonisolated static let issueTime = "SUBSTRING(INFO, 21, 17)"
+
+    /// `SET GLOBAL read_only` waits for running writes and table locks. After a second, their connections are killed.
+    private nonisolated static func statement(issuedAt clock: String, milliseconds: Int) -> String {
+        let left = "\(clock) + \(milliseconds) / 1000 - UNIX_TIMESTAMP(SYSDATE(6))"
+        return """
+            BEGIN NOT ATOMIC
+              DECLARE rejects TEXT;
+              DECLARE superseded BOOL DEFAULT FALSE;
+              DECLARE CONTINUE HANDLER FOR SQLEXCEPTION BEGIN END;
+              WHILE \(left) > 0 DO
+                DO 'wolfscale lease \(clock)', SLEEP(GREATEST(0, \(left)));
+              END WHILE;
+              SET superseded = EXISTS (SELECT 1 \(running) AND \(issueTime) > '\(clock)');
+              IF superseded IS NOT TRUE THEN
+                SET GLOBAL read_only = ON;
+                IF NOT @@GLOBAL.read_only THEN
+                  SET rejects = @@GLOBAL.wsrep_reject_queries;
+                  SET GLOBAL wsrep_reject_queries = ALL_KILL;
+                  REPEAT SET GLOBAL read_only = ON; DO SLEEP(0.05); UNTIL @@GLOBAL.read_only END REPEAT;
+                  SET GLOBAL wsrep_reject_queries = rejects;
+                END IF;
+                SET GLOBAL event_scheduler = OFF;
+              END IF;
+            END
+            """
+    }
+
+    /// Makes the node writable only while a statement is there to fence it again, however late this arrives.
+    nonisolated static func makeWritable(runsEvents: Bool, _ session: SQLSession) throws(SQLError) {
+        try session.query("SET SESSION sql_mode = ''")
+        defer { _ = try? session.query("SET SESSION sql_mode = DEFAULT") }
+        try session.query(
+            """
+            BEGIN NOT ATOMIC
+              -- The event scheduler may be disabled in the option file.
+              DECLARE CONTINUE HANDLER FOR 1290 BEGIN END;
+              IF EXISTS (SELECT 1 \(running)) THEN
+                SET GLOBAL read_only = OFF;
+                \(runsEvents ? "SET GLOBAL event_scheduler = ON;" : "")
+              END IF;
+              IF NOT EXISTS (SELECT 1 \(running)) THEN
+                SET GLOBAL read_only = ON;
+                SET GLOBAL event_scheduler = OFF;
+                SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = 'the lease has expired';
+              END IF;
+            END
+            """)
+    }
+}

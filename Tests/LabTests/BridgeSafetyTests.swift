@@ -1,0 +1,131 @@
+import Foundation
+import Glibc
+import LabSupport
+import MariaDBClient
+import Testing
+
+/// The agent checks what its Galera cluster really is and does, whatever the configuration says.
+@Suite(.serialized)
+struct BridgeSafetyTests {
+    private func command(_ agent: LabNode, _ words: String..., expecting status: Int32? = 0) throws -> String {
+        try Lab.run(Lab.agent, words + ["--config", agent.configuration], expecting: status).output
+    }
+
+    private func waitForStatus(_ agent: LabNode, begins first: String, with words: String = "") throws {
+        try Lab.eventually(
+            "the status of \(agent.id) begins with '\(first)' and has '\(words)'", every: .milliseconds(200)
+        ) {
+            let text = try command(agent, "status")
+            guard text.hasPrefix(first), words.isEmpty || text.contains(words) else { throw LabError(text) }
+            return true
+        }
+    }
+
+    @Test func nodesThatAreNotInTheConfigurationAreFencedAndUsed() throws {
+        let lab = try BridgeLab(name: "bridge-unlisted", nodes: 1, timeouts: GaleraCluster.patient)
+        try BridgeTests.run(lab) {
+            let a1 = lab.a.nodes[0]
+            let a2 = try lab.a.addNode()
+            try lab.start()
+            try BridgeWorkload.prepare(lab.a)
+            try waitForStatus(lab.agentA, begins: "Healthy", with: a2.address)
+            #expect(try command(lab.agentA, "validate").contains("\(a2.address) is set as a bridge needs it"))
+
+            // A member that the agent cannot log in to cannot be fenced.
+            let administrator = try a2.administrator()
+            try administrator.query("SET SESSION wsrep_on = OFF, sql_log_bin = 0")
+            try administrator.query("ALTER USER wolfscale ACCOUNT LOCK")
+            try administrator.query(
+                "BEGIN NOT ATOMIC FOR p IN (SELECT ID FROM information_schema.PROCESSLIST WHERE USER = 'wolfscale' "
+                    + "AND ID <> CONNECTION_ID()) DO KILL p.ID; END FOR; END")
+            try waitForStatus(lab.agentA, begins: "", with: "the agent cannot fence it")
+            let refusal = try command(lab.agentA, "switchover", "--to", "agent-b", expecting: 1)
+            #expect(refusal.contains("a2") && refusal.contains("cannot fence it"), "\(refusal)")
+            try administrator.query("ALTER USER wolfscale ACCOUNT UNLOCK")
+
+            try lab.switchOver(to: lab.agentB, at: lab.agentA)
+            #expect(try administrator.query("SELECT @@read_only").scalar == "1")
+
+            // The only configured node is replaced, and the agent remembers the other one.
+            try a1.stop()
+            lab.agentA.endAgent(SIGKILL)
+            try lab.agentA.start(.again)
+            try lab.b.nodes[0].client().query("INSERT INTO appends VALUES (1, 'b1', '')")
+            try lab.waitUntilEqualPositions(from: lab.b)
+            try lab.switchOver(to: lab.agentA, at: lab.agentB)
+            try a2.client().query("INSERT INTO appends VALUES (2, 'a2', '')")
+            try lab.waitUntilEqualPositions(from: lab.a)
+            try lab.requireEqual()
+        }
+    }
+
+    @Test func statusIsNotHealthyWhileWritesDoNotCrossTheBridge() throws {
+        try BridgeTests.withBridge("bridge-alarms", nodes: 1) { lab in
+            try BridgeWorkload.prepare(lab.a)
+            try waitForStatus(lab.agentA, begins: "Healthy")
+            try filtersAreRefused(lab)
+            try aWriteSetLimitIsNamedAndTheLagGrows(lab)
+            try writesAfterABootstrapAreShipped(lab)
+            try aForeignDomainIsAnAlarmUntilTheOtherSiteHasIt(lab)
+        }
+    }
+
+    private func filtersAreRefused(_ lab: BridgeLab) throws {
+        let password = lab.folder + "/password"
+        try "wolfscale-secret".write(toFile: password, atomically: true, encoding: .utf8)
+        func prepare(expecting status: Int32) throws -> String {
+            try command(
+                lab.agentB, "bridge", "prepare", "--admin", "wolfscale", "--admin-password-file", password,
+                expecting: status)
+        }
+        let standby = try lab.b.nodes[0].administrator()
+        try standby.query("SET GLOBAL replicate_ignore_db = 'shop'")
+        try waitForStatus(lab.agentA, begins: "Degraded", with: "replicate_ignore_db is shop")
+        #expect(try command(lab.agentB, "validate", expecting: 1).contains("SET GLOBAL replicate_ignore_db = ''"))
+        #expect(try prepare(expecting: 1).contains("replicate_ignore_db is shop"))
+        #expect(try lab.agentB.http("GET", "/health").status == 200)
+        try standby.query("SET GLOBAL replicate_ignore_db = ''")
+        // The lab's nodes start writable.
+        try waitForStatus(lab.agentB, begins: "Healthy", with: "started without read_only")
+        #expect(try prepare(expecting: 0).contains("\nread_only = ON\n"))
+        #expect(try lab.b.nodes[0].administrator().query("SELECT CURRENT_USER()").scalar == "wolfscale@127.0.0.1")
+    }
+
+    private func aWriteSetLimitIsNamedAndTheLagGrows(_ lab: BridgeLab) throws {
+        let (writer, standby) = (try lab.a.nodes[0].client(), try lab.b.nodes[0].administrator())
+        try standby.query("SET GLOBAL wsrep_max_ws_size = 65536")
+        try writer.query("INSERT INTO appends SELECT seq + 1000, 'a1', REPEAT('x', 80) FROM seq_1_to_2000")
+        try lab.waitUntil(lab.agentB, is: "faulted")
+        try waitForStatus(lab.agentA, begins: "Degraded", with: "wsrep_max_ws_size (65536 bytes)")
+        let first = try #require(try MetricsCheck.read(lab.agentB).value("wolfscale_log_apply_lag_seconds"))
+        try Lab.eventually("the lag grows") {
+            try MetricsCheck.read(lab.agentB).value("wolfscale_bridge_channel_lag_seconds") ?? 0 > first + 1
+        }
+        try standby.query("SET GLOBAL wsrep_max_ws_size = DEFAULT")
+        _ = try command(lab.agentB, "bridge", "retry")
+        try waitForStatus(lab.agentA, begins: "Healthy")
+    }
+
+    private func writesAfterABootstrapAreShipped(_ lab: BridgeLab) throws {
+        try lab.a.startAnew()
+        let writer = try lab.a.nodes[0].client()
+        for id in 1...5 { try writer.query("INSERT INTO appends VALUES (\(id), 'a1', 'under the new UUID')") }
+        try waitForStatus(lab.agentA, begins: "", with: "has a new UUID")
+        _ = try command(lab.agentA, "bridge", "retry")
+        try lab.waitUntilEqualPositions(from: lab.a)
+        try lab.requireEqual()
+        try waitForStatus(lab.agentA, begins: "Healthy")
+    }
+
+    /// As a replica channel from a third server logs its transactions.
+    private func aForeignDomainIsAnAlarmUntilTheOtherSiteHasIt(_ lab: BridgeLab) throws {
+        let replayer = try lab.a.nodes[0].administrator()
+        try replayer.query("SET SESSION gtid_domain_id = 7, gtid_seq_no = 1")
+        try replayer.query("INSERT INTO \(LabNode.schema).appends VALUES (100, 'a1', 'from elsewhere')")
+        try waitForStatus(lab.agentB, begins: "Degraded", with: "does not ship")
+        #expect(try command(lab.agentA, "switchover", "--to", "agent-b", expecting: 1).contains("does not ship"))
+        _ = try command(lab.agentB, "bridge", "reload", "--yes")
+        try waitForStatus(lab.agentA, begins: "Healthy")
+        try lab.requireEqual()
+    }
+}
