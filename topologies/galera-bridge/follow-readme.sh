@@ -161,6 +161,8 @@ prepare() { # site, command: what the text says about it
     said=$(at "$name" bash -c "$command" 2>&1 <<<secret) || die "$said"
     echo "$said"
     ! grep -q 'restart these' <<<"$said" || die "the nodes were restarted, and are not ready"
+    grep -qx 'read_only = ON' "$dir/$name/wolfscale.cnf" || die "the option file lets the nodes start writable"
+    for node in 1 2 3; do cp "$dir/$name/wolfscale.cnf" "$dir/$name/$node/conf.d/99-wolfscale.cnf"; done
 }
 setup() { # site, command: there is no systemd here, so it says how the agent is started
     local said
