@@ -230,7 +230,7 @@ let package = Package(
             name: "KeeperTests",
             dependencies: [
                 "APIModel", "ClusterCore", "Keeper", "LabSupport", "MariaDBClient", "MariaDBWire", "NodeRuntime",
-                "Probes", "ReplicatedLog", "Tables",
+                "Probes", "ReplicatedLog", "Tables", "WANLink",
             ], swiftSettings: strict),
         .testTarget(
             name: "BackupsTests",

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Faults at random on a cluster under load; nothing acknowledged may be missing, nothing refused may be there.
 #   scripts/chaos.sh [bridge | backup] [--faults N] [--seed S] [--acts] [--json] [--only a,b] [--through-proxy [--pool N]] [--tls] [--no-build]
-#   bridge            two Galera clusters and the bridge between them
+#   bridge            two Galera clusters and the bridge between them; --witness adds automatic failover
 #   backup            backups to MinIO, and restores to random moments
 #   --mariadb 11.8    servers of that release
 #   --mixed 11.8      servers of that release beside this machine's

@@ -5,26 +5,29 @@ import LabSupport
 struct BridgeChaos: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "chaos-bridge",
-        abstract: "Faults at random on two Galera clusters and the bridge between them, under load on all nodes of one."
+        abstract:
+            "Faults at random on two Galera clusters and the bridge between them, with clients on every node and proxy."
     )
 
     @Option(help: "How many faults.") var faults = 32
     @Option(help: "Repeats a run.") var seed: UInt64 = UInt64.random(in: 0 ... .max)
     @Option(help: "How many nodes a cluster has.") var nodes = 3
-    @Option(help: "How many clients write meanwhile.") var clients = 6
+    @Option(help: "How many clients write meanwhile; one for each node and proxy if not given.") var clients: Int?
     @Option(help: "Microseconds that a client rests after a write, so that the other site can keep up.")
     var rest: UInt32 = 10_000
     @Option(help: "Only these faults, separated by commas.") var only: String?
     @Option(help: "Ends after so many minutes, if faults are left then.") var minutes: Double?
-    @Flag(help: "Clients use the proxies of both sites.") var throughProxy = false
+    @Flag(help: "Adds a witness, so that failover is automatic.") var witness = false
+    @Flag(help: "Clients use only the proxies of both sites.") var throughProxy = false
     @Flag(help: "One JSON object a line.") var json = false
     @Flag(help: "Leave the folder of the run.") var keep = false
 
     func run() throws {
         progress("seed \(seed)")
+        var settings = ["proxy": ["enabled = true", "tunnel = true"]]
+        if witness { settings["cluster"] = ["election_timeout_min_ms = 4000", "election_timeout_max_ms = 6000"] }
         let lab = try BridgeLab(
-            name: "chaos-bridge", nodes: nodes,
-            settings: ["proxy": ["enabled = \(throughProxy)", "tunnel = \(throughProxy)"]],
+            name: "chaos-bridge", nodes: nodes, witness: witness, settings: settings, serverOptions: ["read_only=ON"],
             wan: Line(delay: .milliseconds(10)))
         progress("folder \(lab.folder)")
         var failed = true
@@ -32,7 +35,9 @@ struct BridgeChaos: ParsableCommand {
         try lab.start()
         try BridgeWorkload.prepare(lab.a)
         var injector = BridgeFaultInjector(lab: lab, seed: seed)
-        let workload = BridgeWorkload(lab: lab, clients: clients, restMicroseconds: rest, throughProxies: throughProxy)
+        let workload = BridgeWorkload(
+            lab: lab, clients: clients ?? 2 * nodes + 2, restMicroseconds: rest,
+            targets: throughProxy ? .proxies : .everywhere)
         workload.start()
         let truth = BridgeTruth(lab: lab, workload: workload)
         truth.start()
@@ -69,20 +74,19 @@ struct BridgeChaos: ParsableCommand {
         workload.stop()
         try lab.waitUntilEqualPositions(from: try lab.primary().cluster)
         let rows = try lab.requireEqual()
-        for node in lab.clusters.flatMap(\.nodes) {
-            let missing = try workload.missing(on: node)
-            guard missing.isEmpty else { throw LabError("\(node.name) lacks \(missing.count): \(missing.prefix(5))") }
-        }
+        let audit = BridgeAudit(lab: lab, workload: workload)
+        let exported = try audit.requireNothingLost()
+        try audit.requireOneWritableSite(except: injector.forcedPeriods)
         guard truth.lies.isEmpty else { throw LabError("status was wrong: \(truth.lies.joined(separator: "\n"))") }
         failed = false
         if json {
             try printJSON([
                 "summary": true, "seed": seed, "faults": done, "acknowledged": workload.acknowledgedCount,
-                "rows": rows, "lost": 0, "differences": 0,
+                "rows": rows, "lost": 0, "exported": exported, "differences": 0,
             ])
         } else {
             printLine(
-                "\(done) faults, seed \(seed): acknowledged \(workload.acknowledgedCount), lost 0; \(rows) rows equal on "
+                "\(done) faults, seed \(seed): acknowledged \(workload.acknowledgedCount), only in exports \(exported), lost 0; \(rows) rows equal on "
                     + "\(lab.clusters.flatMap(\.nodes).count) nodes")
         }
     }

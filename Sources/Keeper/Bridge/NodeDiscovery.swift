@@ -1,4 +1,5 @@
 import MariaDBClient
+import NodeRuntime
 import Probes
 import WANLink
 

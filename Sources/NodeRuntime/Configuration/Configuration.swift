@@ -79,9 +79,9 @@ package struct Configuration: Sendable, Equatable {
         var heartbeatIntervalMs = 500
         /// The seed's single timeout: the shortest, and half of the longest. nil when not given.
         var electionTimeoutMs: Int?
-        var electionTimeoutMinMs = 1_500
+        package var electionTimeoutMinMs = 1_500
         package var electionTimeoutMaxMs = 3_000
-        var disableAutoElection = false
+        package var disableAutoElection = false
         package var siteTakeover = false
     }
 

@@ -17,12 +17,24 @@ public enum BridgeFault: String, CaseIterable, Sendable {
     case redefined
     /// The site that is fed gets the other one's data anew.
     case reloaded
+    /// The primary site's agent is away for longer than an election timeout and a lease.
+    case primaryAgentLost, primaryAgentFrozen, primaryAgentCutOff
+    /// It is stopped and started cleanly, which must not move the site.
+    case primaryAgentRestarted
+    /// A node that no configuration lists takes the place of another.
+    case nodeReplaced
+    /// A cluster is bootstrapped without `grastate.dat`.
+    case newUUID
+    /// The primary site's agent dies, and an administrator forces a failover while its nodes still take writes.
+    case forcedMove
 }
 
 /// Inflicts faults on a bridge one after the other, and undoes each.
 public struct BridgeFaultInjector {
     let lab: BridgeLab
     private var generator: SplitMix64
+    /// When two sites were allowed to be writable, in the time of ``Workload/now``.
+    public private(set) var forcedPeriods: [ClosedRange<Double>] = []
 
     public init(lab: BridgeLab, seed: UInt64) {
         self.lab = lab
@@ -42,6 +54,7 @@ public struct BridgeFaultInjector {
     }
 
     public mutating func inflict(_ fault: BridgeFault) throws {
+        let begun = Workload.now
         switch fault {
         case .sourceKilled: try killAndRestart(try source())
         case .targetKilled: try killAndRestart(try target())
@@ -70,7 +83,7 @@ public struct BridgeFaultInjector {
         case .sourceClusterLost: try lose(try cluster(of: source()))
         case .targetClusterLost: try lose(try cluster(of: target()))
         case .moved:
-            let agent = try Lab.eventually("a site is primary") { try lab.primary().agent }
+            let agent = try primaryAgent()
             try lab.switchOver(to: agent === lab.agentA ? lab.agentB : lab.agentA, at: agent)
         case .redefined:
             let session = try cluster(of: source()).anyNode().client()
@@ -85,7 +98,47 @@ public struct BridgeFaultInjector {
             }
         case .reloaded:
             let agent = try cluster(of: target()) === lab.a ? lab.agentA : lab.agentB
-            try Lab.run("timeout", ["600", Lab.agent, "bridge", "reload", "--yes", "--config", agent.configuration])
+            try Self.command(agent, "bridge", "reload", "--yes")
+        case .primaryAgentLost:
+            let agent = try primaryAgent()
+            agent.endAgent(SIGKILL)
+            try awaitTakeover(from: agent)
+            try agent.start(.again)
+        case .primaryAgentFrozen:
+            let agent = try primaryAgent()
+            agent.signalAgent(SIGSTOP)
+            defer { agent.signalAgent(SIGCONT) }
+            try awaitTakeover(from: agent)
+        case .primaryAgentCutOff:
+            let agent = try primaryAgent()
+            let link = lab.lines[agent === lab.agentA ? 0 : 1]
+            link.setBlackHole(true)
+            usleep(someTime(8_000_000...20_000_000))
+            link.setBlackHole(false)
+            link.cut()
+        case .primaryAgentRestarted:
+            let agent = try primaryAgent()
+            agent.endAgent(SIGTERM)
+            usleep(someTime(100_000...12_000_000))
+            try agent.start(.again)
+            guard try primaryAgent() === agent else { throw LabError("a clean restart moved the primary site") }
+        case .nodeReplaced:
+            guard let cluster = lab.clusters.randomElement(using: &generator),
+                let node = cluster.nodes.randomElement(using: &generator)
+            else { return }
+            try cluster.replace(node)
+        case .newUUID: try lab.clusters.randomElement(using: &generator)?.startAnew()
+        case .forcedMove:
+            let agent = try primaryAgent()
+            let other = agent === lab.agentA ? lab.agentB : lab.agentA
+            agent.endAgent(SIGKILL)
+            try Lab.eventually("\(other.id) takes over by force", every: .milliseconds(300)) {
+                if try other.status().raft.state == "leader" { return true }
+                return try Self.command(other, "switchover", "--force", "--yes")
+            }
+            try lab.waitUntil(other, is: "primary")
+            usleep(someTime())
+            try agent.start(.again)
         case .linkCut:
             for line in lab.lines {
                 line.setRefusing(true)
@@ -101,15 +154,43 @@ public struct BridgeFaultInjector {
                 line.cut()
             }
         }
-        try recover()
+        // Without a witness, only a forced move can strand writes.
+        try recover(mayHaveOrphans: lab.witness != nil || fault == .forcedMove)
+        if fault == .forcedMove { forcedPeriods.append(begun...Workload.now) }
+    }
+
+    private func primaryAgent() throws -> LabNode {
+        try Lab.eventually("a site is primary") { try lab.primary().agent }
+    }
+
+    /// Without a witness nobody takes over, and the outage just lasts a while.
+    private mutating func awaitTakeover(from agent: LabNode) throws {
+        if lab.witness != nil { try lab.waitUntil(agent === lab.agentA ? lab.agentB : lab.agentA, is: "primary") }
+        usleep(someTime(1_000_000...6_000_000))
+    }
+
+    @discardableResult
+    private static func command(_ agent: LabNode, _ words: String...) throws -> Bool {
+        try Lab.run("timeout", ["600", Lab.agent] + words + ["--config", agent.configuration])
+        return true
+    }
+
+    /// Does what the site's status tells an administrator to do.
+    private func repair(_ agent: LabNode, mayHaveOrphans: Bool) throws {
+        let site = try lab.site(agent)
+        if (site["trouble"] as? String)?.contains("new UUID") == true {
+            try Self.command(agent, "bridge", "retry")
+        } else if site["state"] as? String == "diverged", mayHaveOrphans {
+            try Self.command(agent, "bridge", "reload", "--yes")
+        }
     }
 
     private func source() throws -> GaleraNode {
-        try inUse(try Lab.eventually("a site is primary") { try lab.primary().agent })
+        try inUse(try primaryAgent())
     }
 
     private func target() throws -> GaleraNode {
-        let source = try Lab.eventually("a site is primary") { try lab.primary().agent }
+        let source = try primaryAgent()
         return try inUse(source === lab.agentA ? lab.agentB : lab.agentA)
     }
 
@@ -166,7 +247,7 @@ public struct BridgeFaultInjector {
     }
 
     /// Every node is synced, one site is captured from and the other is fed.
-    private func recover() throws {
+    private func recover(mayHaveOrphans: Bool) throws {
         for cluster in lab.clusters {
             for node in cluster.nodes {
                 // One that was thrown out while it was frozen may give up: an administrator starts it again.
@@ -180,9 +261,13 @@ public struct BridgeFaultInjector {
                 }
             }
         }
-        try Lab.eventually("one site is primary, the other is fed") {
+        try Lab.eventually("one site is primary, the other follows", within: .seconds(180), every: .milliseconds(200)) {
+            for agent in [lab.agentA, lab.agentB] { try repair(agent, mayHaveOrphans: mayHaveOrphans) }
             let states = try [lab.agentA, lab.agentB].map { try $0.status().database.state }
             guard Set(states) == ["primary", "replica"] else { throw LabError("\(states)") }
+            // A site's state outlasts the loss of its nodes by a moment.
+            let summary = try Lab.run(Lab.agent, ["members", "--config", lab.agentA.configuration]).output
+            guard summary.hasPrefix("Healthy") else { throw LabError(summary) }
             return true
         }
     }

@@ -1,15 +1,30 @@
 import Foundation
 import MariaDBClient
 
-/// Clients that write on every node of the primary site's cluster and remember what they were told.
+/// Clients that write to a bridge and remember what was confirmed.
 public final class BridgeWorkload: @unchecked Sendable {
+    public enum Targets {
+        /// The nodes of the primary site.
+        case primaryNodes
+        /// The agents of both sites.
+        case proxies
+        /// Each client keeps to one proxy or node, whether its site is the primary or not.
+        case everywhere
+    }
+
+    /// A transaction that a node confirmed. Times are those of ``Workload/now``.
+    public struct Commit {
+        public var id: UInt64
+        public var site: String
+        public var sent: Double
+        public var confirmed: Double
+    }
+
     private let lab: BridgeLab
     private let clients: Int
-    /// Whether they use the agents of both sites instead.
-    private let throughProxies: Bool
+    private let targets: Targets
     private let lock = NSLock()
-    private var acknowledged: Set<UInt64> = []
-    private var acknowledgements: [Double] = []
+    private var confirmed: [Commit] = []
     private var refusals: [UInt32: Int] = [:]
     private var nextID: UInt64
     private var stopped = false
@@ -19,9 +34,9 @@ public final class BridgeWorkload: @unchecked Sendable {
 
     public init(
         lab: BridgeLab, clients: Int = 6, firstID: UInt64 = 1, restMicroseconds: UInt32 = 2_000,
-        throughProxies: Bool = false
+        targets: Targets = .primaryNodes
     ) {
-        self.throughProxies = throughProxies
+        self.targets = targets
         self.lab = lab
         self.clients = clients
         self.restMicroseconds = restMicroseconds
@@ -52,8 +67,10 @@ public final class BridgeWorkload: @unchecked Sendable {
         finished.wait()
     }
 
-    public var lastAcknowledged: Double? { lock.withLock { acknowledgements.last } }
-    public var acknowledgedCount: Int { lock.withLock { acknowledged.count } }
+    public var lastAcknowledged: Double? { lock.withLock { confirmed.last?.confirmed } }
+    public var acknowledgedCount: Int { lock.withLock { confirmed.count } }
+    /// In the order of their confirmations.
+    public var commits: [Commit] { lock.withLock { confirmed } }
     /// By MariaDB's error number; 0 for connections that broke.
     public var refused: [UInt32: Int] { lock.withLock { refusals } }
     private var isStopped: Bool { lock.withLock { stopped } }
@@ -63,7 +80,7 @@ public final class BridgeWorkload: @unchecked Sendable {
         lock.withLock {
             var last = mark
             var gap = 0.0
-            for time in acknowledgements where time >= mark {
+            for time in confirmed.lazy.map(\.confirmed) where time >= mark {
                 gap = max(gap, time - last)
                 last = time
             }
@@ -86,18 +103,23 @@ public final class BridgeWorkload: @unchecked Sendable {
                     return nextID
                 }
                 try session.query("START TRANSACTION")
-                try session.query("INSERT INTO appends VALUES (\(id), 'client \(client)', 'row \(id)')")
+                // Behind a proxy, only the node knows its site.
+                let insert =
+                    "INSERT INTO appends VALUES (\(id), @@wsrep_node_name, 'row \(id)') RETURNING LEFT(node, 1)"
+                let site = try session.query(insert).scalar ?? ""
                 try session.query("UPDATE counters SET value = value + 1 WHERE id = \(id % 50)")
+                let sent = Workload.now
                 try session.query("COMMIT")
-                lock.withLock {
-                    _ = acknowledged.insert(id)
-                    acknowledgements.append(Workload.now)
-                }
+                lock.withLock { confirmed.append(Commit(id: id, site: site, sent: sent, confirmed: Workload.now)) }
                 if restMicroseconds > 0 { usleep(restMicroseconds) }
             } catch {
                 let number = (error as? SQLError).map { $0.kind == .server ? $0.errno : 0 } ?? 0
                 lock.withLock { refusals[number, default: 0] += 1 }
                 if number == 1213 { continue }
+                if number == 1290, targets == .everywhere, (try? session?.query("ROLLBACK")) != nil {
+                    usleep(50_000)
+                    continue
+                }
                 session?.close()
                 session = nil
                 usleep(20_000)
@@ -107,11 +129,13 @@ public final class BridgeWorkload: @unchecked Sendable {
     }
 
     private func connect(_ client: Int, _ attempt: Int) throws -> SQLSession {
-        if throughProxies {
-            return try (client.isMultiple(of: 2) ? lab.agentA : lab.agentB).proxyClient(readTimeout: .seconds(8))
+        let isAtA = client.isMultiple(of: 2)
+        if targets == .proxies || targets == .everywhere && client < 2 {
+            return try (isAtA ? lab.agentA : lab.agentB).proxyClient(readTimeout: .seconds(8))
         }
-        let nodes = try lab.primary().cluster.nodes
-        return try nodes[attempt % nodes.count].client(readTimeout: .seconds(8), connectTimeout: .seconds(1))
+        let nodes = try (targets == .primaryNodes ? lab.primary().cluster : isAtA ? lab.a : lab.b).nodes
+        let node = nodes[(targets == .primaryNodes ? attempt : client / 2) % nodes.count]
+        return try node.client(readTimeout: .seconds(8), connectTimeout: .seconds(1))
     }
 
     /// What was acknowledged and is not on the node.
@@ -119,7 +143,7 @@ public final class BridgeWorkload: @unchecked Sendable {
         let session = try node.administrator()
         defer { session.close() }
         var present: Set<UInt64> = []
-        let told = lock.withLock { acknowledged }
+        let told = Set(commits.map(\.id))
         try session.stream("SELECT id FROM \(LabNode.schema).appends") { row in
             if let text = row[0], let id = UInt64(text) { present.insert(id) }
         }

@@ -1,6 +1,7 @@
 import Foundation
 import Glibc
 import MariaDBClient
+import Synchronization
 
 /// A Galera cluster, on loopback if nothing else is said.
 public final class GaleraCluster: @unchecked Sendable {
@@ -9,7 +10,10 @@ public final class GaleraCluster: @unchecked Sendable {
     /// `wsrep_gtid_domain_id`, and the `server_id` of its nodes; unlike those of every other cluster.
     public let domain: Int
     public let serverID: Int
-    public private(set) var nodes: [GaleraNode] = []
+    /// Clients read the list while nodes are added and removed.
+    private let members = Mutex<[GaleraNode]>([])
+    public var nodes: [GaleraNode] { members.withLock { $0 } }
+    private var lastNumber = 0
     /// Of the group communication: shorter than the defaults, as in one datacenter.
     let timeouts: String
     private let options: [String]
@@ -36,28 +40,37 @@ public final class GaleraCluster: @unchecked Sendable {
         domain = number
         serverID = Self.serverID(number)
         self.options = options
-        for index in 1...count {
-            nodes.append(
-                try GaleraNode(
-                    name: "\(name)\(index)", folder: "\(folder)/\(name)\(index)", place: place(index - 1)))
+        let made = try (1...count).map { number in
+            try GaleraNode(name: "\(name)\(number)", folder: "\(folder)/\(name)\(number)", place: place(number - 1))
         }
-        for index in nodes.indices { try prepare(index) }
+        members.withLock { $0 = made }
+        for node in made { try prepare(node) }
     }
 
-    private func prepare(_ index: Int) throws {
+    private func prepare(_ node: GaleraNode) throws {
+        lastNumber += 1
         let template = try GaleraTemplate.path(domain)
-        try nodes[index].prepare(
-            cluster: self, gtidDomain: domain * 100 + index + 1, template: template, options: options)
-        try setSafeToBootstrap(nodes[index], index == 0)
+        try node.prepare(cluster: self, gtidDomain: domain * 100 + lastNumber, template: template, options: options)
+        try setSafeToBootstrap(node, lastNumber == 1)
     }
 
     /// Adds a node that no agent's configuration lists. It is not started.
     public func addNode() throws -> GaleraNode {
-        let name = "\(name)\(nodes.count + 1)"
+        let name = "\(name)\(lastNumber + 1)"
         let node = try GaleraNode(name: name, folder: "\(folder)/\(name)")
-        nodes.append(node)
-        try prepare(nodes.count - 1)
+        members.withLock { $0.append(node) }
+        try prepare(node)
         return node
+    }
+
+    /// Adds a node by a state transfer, and then removes `old` for good.
+    public func replace(_ old: GaleraNode) throws {
+        let new = try addNode()
+        try new.wipe()
+        try restart(new)
+        try old.stop()
+        members.withLock { $0.removeAll { $0 === old } }
+        try FileManager.default.removeItem(atPath: old.data)
     }
 
     /// The nodes keep the one that the cluster's GTIDs began with (it lies in InnoDB), so the template has it too.
@@ -80,9 +93,10 @@ public final class GaleraCluster: @unchecked Sendable {
 
     /// Brings a node back that was stopped or killed; waits until it is synced.
     public func restart(_ node: GaleraNode, wait: Bool = true) throws {
-        if !wait { return try node.start(joining: nil) }
+        // The nodes in its option file may have been replaced.
+        if !wait { return try node.start(joining: nodes) }
         try letGo(of: node)
-        try bring(node) { try node.start(joining: nil) }
+        try bring(node) { try node.start(joining: nodes) }
     }
 
     /// A killed node that comes back while the others are still about to throw it out can cost them their primary component.
@@ -177,9 +191,9 @@ public final class GaleraCluster: @unchecked Sendable {
         try start()
     }
 
-    /// Makes a new cluster, with another UUID, from the files of the only node.
+    /// Stops all nodes, and bootstraps the first without `grastate.dat`: the cluster keeps its data and gets a new UUID.
     public func startAnew() throws {
-        try nodes[0].stop()
+        for node in nodes.reversed() { try node.stop() }
         try FileManager.default.removeItem(atPath: nodes[0].data + "/grastate.dat")
         try start()
     }
