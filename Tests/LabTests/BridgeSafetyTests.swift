@@ -117,11 +117,19 @@ struct BridgeSafetyTests {
         try waitForStatus(lab.agentA, begins: "Healthy")
     }
 
-    /// As a replica channel from a third server logs its transactions.
     private func aForeignDomainIsAnAlarmUntilTheOtherSiteHasIt(_ lab: BridgeLab) throws {
-        let replayer = try lab.a.nodes[0].administrator()
-        try replayer.query("SET SESSION gtid_domain_id = 7, gtid_seq_no = 1")
-        try replayer.query("INSERT INTO \(LabNode.schema).appends VALUES (100, 'a1', 'from elsewhere')")
+        let upstream = try GaleraCluster(name: "upstream", number: 3, folder: lab.folder, nodes: 1)
+        defer { upstream.remove() }
+        try upstream.start()
+        let writer = try upstream.nodes[0].client()
+        try writer.query("CREATE TABLE imported (id INT PRIMARY KEY)")
+        try writer.query("INSERT INTO imported VALUES (1)")
+        let replica = try lab.a.nodes[0].administrator()
+        try replica.query(
+            "CHANGE MASTER 'erp' TO MASTER_HOST = '127.0.0.1', MASTER_PORT = \(upstream.nodes[0].port), "
+                + "MASTER_USER = 'wolfscale', MASTER_PASSWORD = 'wolfscale-secret', MASTER_USE_GTID = slave_pos, MASTER_SSL = 0")
+        try replica.query("START SLAVE 'erp'")
+        try Lab.eventually("site A has the row") { try replica.query("SELECT id FROM \(LabNode.schema).imported").scalar == "1" }
         try waitForStatus(lab.agentB, begins: "Degraded", with: "does not ship")
         #expect(try command(lab.agentA, "switchover", "--to", "agent-b", expecting: 1).contains("does not ship"))
         _ = try command(lab.agentB, "bridge", "reload", "--yes")

@@ -35,9 +35,10 @@ struct InjectedBug: Sendable {
         return logs + databases + proxy + bridges + leases
     }
 
-    static func areAllDetected() async -> Bool {
+    /// - Parameter system: Nil for the bugs of all systems.
+    static func areAllDetected(in system: SimulatedSystem?) async -> Bool {
         await withTaskGroup(of: Bool.self) { group in
-            for bug in all { group.addTask { await bug.isDetected() } }
+            for bug in all where bug.name.hasPrefix(system?.rawValue ?? "") { group.addTask { await bug.isDetected() } }
             return await group.reduce(true) { $0 && $1 }
         }
     }

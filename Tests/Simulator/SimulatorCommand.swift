@@ -24,7 +24,7 @@ struct SimulatorCommand: AsyncParsableCommand {
     func run() async throws {
         let passed =
             if sabotage {
-                await InjectedBug.areAllDetected()
+                await InjectedBug.areAllDetected(in: only)
             } else if regressions {
                 await RegressionSeed.allPass()
             } else {

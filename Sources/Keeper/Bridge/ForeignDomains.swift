@@ -2,7 +2,7 @@ import ClusterCore
 import Probes
 
 /// Finds transactions that a whole Galera cluster has committed in a GTID domain that the bridge does not ship: those of
-/// a replica channel from a third server, or of a replayed binlog. They are fine as long as the other site gets them too.
+/// a replica channel from a third server. They are fine as long as the other site gets them too.
 struct ForeignDomains {
     /// For each domain, a transaction that the other site lacks, and since when.
     private var awaited: [UInt32: (gtid: GTID, since: Instant)] = [:]
@@ -13,7 +13,7 @@ struct ForeignDomains {
     /// How far all of `nodes` are in the domains that belong neither to a cluster of the bridge nor to a single node.
     static func held(by nodes: [GaleraObservation], clusters: Set<UInt32>) -> GTIDPosition {
         let local = Set(nodes.map(\.localDomain))
-        let positions = nodes.map(\.position)
+        let positions = nodes.map(\.binlogPosition)
         let foreign = (positions.first?.gtids ?? []).map(\.domain).filter { domain in
             if clusters.contains(domain) { return false }
             if nodes.contains(where: { $0.slavePosition[domain] != nil }) { return true }

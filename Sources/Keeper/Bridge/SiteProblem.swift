@@ -130,8 +130,8 @@ package struct SiteProblem: Sendable, Equatable {
         return SiteProblem(
             reason:
                 "the cluster has committed transactions in a GTID domain that the bridge does not ship, and \(view.other) lacks "
-                + "them (through \(view.unshipped.map(\.description).joined(separator: ", "))). They come from another "
-                + "replica channel, or from a replayed binlog",
+                + "them (through \(view.unshipped.map(\.description).joined(separator: ", "))). They come from "
+                + "another replica channel; see SHOW ALL SLAVES STATUS on the nodes",
             advice:
                 "stop that channel and run \(reload). To keep the channel, let both sites replicate from its source",
             isAlarm: true)
