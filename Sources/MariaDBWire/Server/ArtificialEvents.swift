@@ -43,7 +43,7 @@ struct ArtificialEvents {
         }
     }
 
-    private func event(
+    func event(
         _ type: BinlogEventType, logPosition: UInt32 = 0, flags: UInt16, body write: (inout ByteBuffer) -> Void
     ) -> ByteBuffer {
         var body = ByteBuffer()

@@ -1,0 +1,94 @@
+import ClusterCore
+import Cryptography
+import NIOCore
+
+/// A transaction of a binary log, decoded into row changes and statements. Decoding never fails: ``problem`` reports
+/// what could not be decoded.
+public struct LoggedTransaction: Sendable {
+    /// Nil for an event outside any transaction.
+    public private(set) var gtid: GTID?
+    /// When it was written, in UTC.
+    public private(set) var time = ""
+    /// In the order in which they happened.
+    public private(set) var changes: [RowChange] = []
+    /// DDL, and whatever else was logged as text. Statements that change no data are not among them.
+    public private(set) var statements: [String] = []
+    /// Why ``changes`` and ``statements`` are not the whole effect of the transaction.
+    public private(set) var problem: String?
+
+    private var tables: [UInt64: LoggedTable] = [:]
+    private var isStandalone = false
+    private var hasEnded = false
+
+    /// - Parameter events: as ``TransactionSplitter`` returns them.
+    public init(_ events: ByteBuffer) {
+        var rest = events
+        do throws(BinlogDecodingError) {
+            while rest.readableBytes > 0 { try readEvent(from: &rest) }
+            guard hasEnded else {
+                let limit = TransactionSplitter.transactionBytesMax >> 20
+                throw BinlogDecodingError("the transaction is incomplete, or larger than \(limit) MB")
+            }
+        } catch { problem = error.description }
+    }
+
+    /// Identifies the transaction in the binary log of any server. A GTID alone does not: a cluster that was restored
+    /// from a backup assigns the same ones again.
+    public var digest: String {
+        var content = ByteBuffer(string: gtid.map { "\($0.domain)-\($0.sequence)" } ?? "")
+        for statement in statements { content.writeLengthEncodedString(statement) }
+        for change in changes {
+            content.writeLengthEncodedString(change.table.name.schema)
+            content.writeLengthEncodedString(change.table.name.name)
+            for image in [change.beforeImage, change.afterImage] {
+                content.writeLengthEncodedInteger(UInt64(image?.bytes.readableBytes ?? 0))
+                if let image { content.writeImmutableBuffer(image.bytes) }
+            }
+        }
+        return Digest.sha256(content.readBytes(length: content.readableBytes) ?? []).prefix(16).hex
+    }
+
+    private mutating func readEvent(from rest: inout ByteBuffer) throws(BinlogDecodingError) {
+        guard let header = BinlogEventHeader(rest, at: rest.readerIndex),
+            header.length >= BinlogEventHeader.bytes + BinlogEventHeader.checksumBytes,
+            let event = rest.readSlice(length: Int(header.length))
+        else { throw BinlogDecodingError("an event is truncated") }
+        var trailer = event
+        guard var body = trailer.readSlice(length: event.readableBytes - BinlogEventHeader.checksumBytes),
+            trailer.readInteger(endianness: .little, as: UInt32.self) == EventChecksum.of(body)
+        else { throw BinlogDecodingError("an event has a wrong checksum") }
+        body.moveReaderIndex(forwardBy: BinlogEventHeader.bytes)
+        guard gtid != nil else {
+            guard let head = GTIDEvent(header: header, body: body) else {
+                throw BinlogDecodingError("\(header.type) is outside any transaction")
+            }
+            (gtid, time) = (head.gtid, LoggedColumn.utc(UInt64(header.timestamp)))
+            isStandalone = head.flags.contains(.standalone)
+            return
+        }
+        switch header.type {
+        case .annotateRows, .intvar, .rand, .userVariable: break
+        case .xid: hasEnded = true
+        case .xaPrepare: throw BinlogDecodingError("it is an XA transaction")
+        case .query: try readStatement(event)
+        case .tableMap:
+            let table = try LoggedTable(event, body: body)
+            tables[table.id] = table
+        case let type where type.hasRows:
+            guard let table = TableMapEvent.id(in: event).flatMap({ tables[$0] }) else {
+                throw BinlogDecodingError("rows lack their table map")
+            }
+            changes += try RowChange.decode(type, body: body, table: table)
+        default: throw BinlogDecodingError("\(header.type) cannot be decoded")
+        }
+    }
+
+    private mutating func readStatement(_ event: ByteBuffer) throws(BinlogDecodingError) {
+        guard let text = QueryEvent(event)?.text else { throw BinlogDecodingError("a statement is damaged") }
+        hasEnded = isStandalone || text == "COMMIT" || text == "ROLLBACK"
+        let changesNothing =
+            text == "BEGIN" || text == "COMMIT" || text.hasPrefix("SAVEPOINT ")
+            || MaintenanceStatement.isLogged(in: event)
+        if !changesNothing { statements.append(text) }
+    }
+}

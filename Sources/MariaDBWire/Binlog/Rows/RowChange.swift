@@ -1,0 +1,177 @@
+import CZlib
+import ClusterCore
+import NIOCore
+
+/// A table as a TABLE_MAP event describes it.
+public final class LoggedTable: Sendable {
+    public let name: TableName
+    public let columns: [LoggedColumn]
+    let id: UInt64
+    /// The event without header and checksum.
+    let body: ByteBuffer
+
+    init(_ event: ByteBuffer, body: ByteBuffer) throws(BinlogDecodingError) {
+        var rest = body
+        guard let map = TableMapEvent(event), rest.readSlice(length: 8) != nil, Self.skipName(&rest),
+            Self.skipName(&rest), let types = rest.readLengthEncodedSlice(),
+            (1...RowLayout.columnsMax).contains(types.readableBytes), let metadata = rest.readLengthEncodedSlice()
+        else { throw BinlogDecodingError("a table map is damaged") }
+        var unread = ArraySlice(metadata.readableBytesView)
+        var columns: [LoggedColumn] = []
+        for type in types.readableBytesView {
+            do { columns.append(try LoggedColumn(type: type, metadata: &unread)) } catch {
+                throw BinlogDecodingError("\(map.table.schema).\(map.table.name): \(error)")
+            }
+        }
+        (name, self.columns, id, self.body) = (map.table, columns, map.id, body)
+    }
+
+    private static func skipName(_ bytes: inout ByteBuffer) -> Bool {
+        bytes.readInteger(as: UInt8.self).flatMap { bytes.readSlice(length: Int($0) + 1) } != nil
+    }
+
+    /// Takes one row image off `rows`: a bitmap of its NULLs, then the other values.
+    fileprivate func readImage(
+        from rows: inout ByteBuffer, columns present: [Int], field: (_ column: Int, _ bytes: ByteBuffer?) -> Void
+    ) -> ByteBuffer? {
+        var start = rows
+        guard let nulls = rows.readBytes(length: (present.count + 7) / 8) else { return nil }
+        for (index, column) in present.enumerated() {
+            if nulls[index / 8] >> (index % 8) & 1 == 1 {
+                field(column, nil)
+                continue
+            }
+            guard let bytes = columns[column].readBytes(from: &rows) else { return nil }
+            field(column, bytes)
+        }
+        return start.readSlice(length: start.readableBytes - rows.readableBytes)
+    }
+}
+
+/// One inserted, updated or deleted row.
+public struct RowChange: Sendable {
+    struct Image: Sendable {
+        var columns: [Int]
+        var bytes: ByteBuffer
+    }
+
+    public let table: LoggedTable
+    let beforeImage: Image?
+    let afterImage: Image?
+    private let flags: UInt16
+
+    private static let statementEnd: UInt16 = 0x01
+    private static let noForeignKeyChecks: UInt16 = 0x02
+    private static let noCheckConstraints: UInt16 = 0x80
+
+    /// The row before the change, a value for each column; nil for an insert.
+    public var before: [LoggedValue]? { beforeImage.map(values) }
+    /// The row after the change; nil for a delete.
+    public var after: [LoggedValue]? { afterImage.map(values) }
+    /// Whether the images have all columns.
+    public var isComplete: Bool {
+        [beforeImage, afterImage].allSatisfy { $0 == nil || $0?.columns.count == table.columns.count }
+    }
+    /// False when the session had `foreign_key_checks` off. Then nothing cascades either.
+    public var checksForeignKeys: Bool { flags & Self.noForeignKeyChecks == 0 }
+    /// The change that undoes this one.
+    public var inverse: RowChange {
+        RowChange(table: table, beforeImage: afterImage, afterImage: beforeImage, flags: flags)
+    }
+
+    private func values(_ image: Image) -> [LoggedValue] {
+        var values = [LoggedValue](repeating: .omitted, count: table.columns.count)
+        var bytes = image.bytes
+        _ = table.readImage(from: &bytes, columns: image.columns) { column, field in
+            values[column] = field.map(table.columns[column].value) ?? .null
+        }
+        return values
+    }
+
+    // MARK: Decoding
+
+    /// Decodes a rows event: table id (6 bytes), flags (2), in version 2 extra data, the number of columns, a bitmap of
+    /// columns for each image, and the rows.
+    static func decode(
+        _ type: BinlogEventType, body: ByteBuffer, table: LoggedTable
+    ) throws(BinlogDecodingError) -> [RowChange] {
+        let damaged = BinlogDecodingError("rows of \(table.name.schema).\(table.name.name) are damaged")
+        let number = Int(type.rawValue)
+        let operation = (number - (number >= 166 ? 166 : number >= 30 ? 30 : 23)) % 3
+        var rows = body
+        guard rows.readSlice(length: 6) != nil, let flags = rows.readInteger(endianness: .little, as: UInt16.self)
+        else { throw damaged }
+        if (30...32).contains(number) || number >= 169 {
+            guard let extra = rows.readInteger(endianness: .little, as: UInt16.self), extra >= 2,
+                rows.readSlice(length: Int(extra) - 2) != nil
+            else { throw damaged }
+        }
+        guard rows.readLengthEncodedInteger() == UInt64(table.columns.count) else { throw damaged }
+        var layouts: [[Int]] = []
+        for _ in 0..<(operation == 1 ? 2 : 1) {
+            guard let bitmap = rows.readBytes(length: (table.columns.count + 7) / 8) else { throw damaged }
+            layouts.append(table.columns.indices.filter { bitmap[$0 / 8] >> ($0 % 8) & 1 == 1 })
+        }
+        guard layouts.contains(where: { !$0.isEmpty }), let plain = number >= 166 ? inflate(rows) : rows else {
+            throw damaged
+        }
+        rows = plain
+        var changes: [RowChange] = []
+        while rows.readableBytes > 0 {
+            var images: [Image] = []
+            for columns in layouts {
+                guard let bytes = table.readImage(from: &rows, columns: columns, field: { _, _ in }) else {
+                    throw damaged
+                }
+                images.append(Image(columns: columns, bytes: bytes))
+            }
+            changes.append(
+                RowChange(
+                    table: table, beforeImage: operation == 0 ? nil : images.first,
+                    afterImage: operation == 2 ? nil : images.last, flags: flags))
+        }
+        return changes
+    }
+
+    /// `log_bin_compress`: a byte with the size of the length, the length, and a zlib stream.
+    private static func inflate(_ compressed: ByteBuffer) -> ByteBuffer? {
+        var rest = compressed
+        guard let head = rest.readInteger(as: UInt8.self), (0x81...0x84).contains(head),
+            let length = rest.readBytes(length: Int(head & 7))?.reduce(0, { $0 << 8 | Int($1) }),
+            let source = rest.readBytes(length: rest.readableBytes),
+            // Deflate expands by a factor of 1,032 at most.
+            length <= min(TransactionSplitter.transactionBytesMax, source.count * 1_032)
+        else { return nil }
+        var (rows, count) = ([UInt8](repeating: 0, count: length), UInt(length))
+        guard uncompress(&rows, &count, source, UInt(source.count)) == Z_OK, count == length else { return nil }
+        return ByteBuffer(bytes: rows)
+    }
+
+    // MARK: Encoding
+
+    /// The event that a session must send in a BINLOG statement before any ``events(serverID:)``.
+    public static var formatDescription: ByteBuffer {
+        ArtificialEvents(serverID: 0, serverVersion: "10.11.0-MariaDB").formatDescription()
+    }
+
+    /// This change alone, as a table map and a rows event for a BINLOG statement. Unique keys are always checked.
+    public func events(serverID: UInt32) -> ByteBuffer {
+        let images = [beforeImage, afterImage].compactMap { $0 }
+        var rows = table.body.getSlice(at: table.body.readerIndex, length: 6) ?? ByteBuffer()
+        let kept = flags & (Self.noForeignKeyChecks | Self.noCheckConstraints)
+        rows.writeInteger(kept | Self.statementEnd, endianness: .little)
+        rows.writeLengthEncodedInteger(UInt64(table.columns.count))
+        for image in images {
+            var bitmap = [UInt8](repeating: 0, count: (table.columns.count + 7) / 8)
+            for column in image.columns { bitmap[column / 8] |= 1 << (column % 8) }
+            rows.writeBytes(bitmap)
+        }
+        for image in images { rows.writeImmutableBuffer(image.bytes) }
+        let type: BinlogEventType =
+            beforeImage == nil ? .writeRowsV1 : afterImage == nil ? .deleteRowsV1 : .updateRowsV1
+        let writer = ArtificialEvents(serverID: serverID, serverVersion: "")
+        var events = writer.event(.tableMap, flags: 0) { $0.writeImmutableBuffer(table.body) }
+        events.writeImmutableBuffer(writer.event(type, flags: 0) { $0.writeImmutableBuffer(rows) })
+        return events
+    }
+}
