@@ -124,8 +124,8 @@ let package = Package(
         .target(
             name: "Keeper",
             dependencies: [
-                "APIModel", "CLinux", "CZstd", "ClusterCore", "MariaDBClient", "MariaDBWire", "NodeRuntime", "Probes",
-                "ReplicatedLog", "Tables", "WANLink",
+                "APIModel", "CLinux", "CZstd", "ClusterCore", "Cryptography", "MariaDBClient", "MariaDBWire",
+                "NodeRuntime", "Probes", "ReplicatedLog", "Tables", "WANLink",
             ], swiftSettings: strict),
 
         // What else a node does with its database. They do not import each other.

@@ -165,7 +165,7 @@ package final class BridgeVerification: RowComparison {
         case .checks(let checks): return checks
         case .done: return []
         case .tryLater(let reason), .refused(let reason): throw AgentError("\(other.id) answers: \(reason)")
-        case .welcome, .askLeader, .certificate, .baseline, .accounts, .session, .recovery:
+        case .welcome, .askLeader, .certificate, .baseline, .accounts, .session, .recovery, .orphans:
             throw AgentError(
                 "cannot read the answer of \(other.id). Install the same release of WolfScale on both sites")
         }

@@ -83,7 +83,7 @@ extension LabTests {
                 try cluster.waitUntilComplete()
                 try cluster.requireEqual()
                 try MetricsCheck.wait(for: "wolfscale_orphans", at: follower) { $0 > 0 }
-                try FileManager.default.removeItem(atPath: folder)
+                try OrphanTests.theStrayRowIsApplied(cluster, follower)
                 try MetricsCheck.wait(for: "wolfscale_orphans", at: follower) { $0 == 0 }
                 try aMemberChangesItsRole(cluster, follower)
             }

@@ -36,4 +36,14 @@ public protocol ClusterAdministration: Sendable {
     /// Replaces the data of this node's site of a bridge by the other site's. Returns when it has begun. Never passed on.
     func reloadSite(_ request: SiteReloadRequest) async throws(AdministrationError) -> SiteReloadStatus
     func siteReload() async throws(AdministrationError) -> SiteReloadStatus
+    /// The row at which the applier of this node's site stopped. Never passed on.
+    func bridgeConflict() async throws(AdministrationError) -> BridgeConflict
+    /// This node's exports of orphans, the oldest first. No request about orphans is passed on.
+    func orphanExports() async throws(AdministrationError) -> [OrphanExportSummary]
+    /// - Parameter first: ``OrphanPage/next`` of the previous page, or 0.
+    func orphans(in export: String, from first: Int) async throws(AdministrationError) -> OrphanPage
+    /// Writes an export's transactions to the primary, and lets a diverged site rejoin. Returns when that is done.
+    func applyOrphans(in export: String, _ request: OrphanRequest) async throws(AdministrationError) -> OrphanReport
+    /// Gives an export's transactions up, and lets a diverged site rejoin. The files are kept.
+    func discardOrphans(in export: String, _ request: OrphanRequest) async throws(AdministrationError) -> OrphanReport
 }

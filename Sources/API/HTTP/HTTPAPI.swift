@@ -114,6 +114,7 @@ public struct HTTPAPI: Service, CustomStringConvertible {
         let administering = group(.administer)
         administrationRoutes.add(to: administering)
         administrationRoutes.addBridge(to: administering)
+        administrationRoutes.addOrphans(to: administering)
         administrationRoutes.addStatus(to: reading)
         OpenAPIRoutes.add(to: reading, describing: router)
         allowed.learn(from: router)

@@ -63,7 +63,7 @@ struct Enrolment {
                 case .certificate(let issued): return issued
                 case .refused(let reason): throw AgentError("\(address) refuses: \(reason)")
                 case .tryLater(let reason): throw AgentError("\(address): \(reason)")
-                case .welcome, .done, .askLeader, .baseline, .checks, .accounts, .session, .recovery:
+                case .welcome, .done, .askLeader, .baseline, .checks, .accounts, .session, .recovery, .orphans:
                     throw AgentError("\(address) sent an unexpected answer")
                 }
             } catch let error as PeerNetworkError {

@@ -30,7 +30,7 @@ struct NodeAdministration: ClusterAdministration {
             return MembershipChange(member: member, lsn: node.consensus.raft.membershipLSN)
         case .refused(let reason): throw .refused(reason: reason)
         case .tryLater(let reason): throw .unavailable(reason: reason, retryAfterSeconds: 1)
-        case .askLeader, .done, .certificate, .baseline, .checks, .accounts, .session, .recovery:
+        case .askLeader, .done, .certificate, .baseline, .checks, .accounts, .session, .recovery, .orphans:
             throw .unavailable(reason: "leadership changed meanwhile", retryAfterSeconds: 1)
         }
     }
@@ -176,6 +176,30 @@ struct NodeAdministration: ClusterAdministration {
     }
 
     func siteReload() async throws(AdministrationError) -> SiteReloadStatus { try site().reload.status }
+
+    func bridgeConflict() async throws(AdministrationError) -> BridgeConflict {
+        let bridge = try site().bridge
+        guard let conflict = try await administer({ try await bridge.conflict() }) else {
+            throw .notFound(reason: "the applier of this site has not stopped at an error; see `wolfscale status`")
+        }
+        return conflict
+    }
+
+    func orphanExports() async throws(AdministrationError) -> [OrphanExportSummary] {
+        try await administer { try await node.orphanService.list() }
+    }
+
+    func orphans(in export: String, from first: Int) async throws(AdministrationError) -> OrphanPage {
+        try await administer { try await node.orphanService.show(export, from: first) }
+    }
+
+    func applyOrphans(in export: String, _ request: OrphanRequest) async throws(AdministrationError) -> OrphanReport {
+        try await administer { try await node.orphanService.apply(export, isDryRun: request.dryRun == true) }
+    }
+
+    func discardOrphans(in export: String, _ request: OrphanRequest) async throws(AdministrationError) -> OrphanReport {
+        try await administer { try await node.orphanService.discard(export, isDryRun: request.dryRun == true) }
+    }
 
     private func database() throws(AdministrationError) -> ServedDatabase {
         guard let database = node.database else { throw .refused(reason: "this node has no database") }

@@ -91,7 +91,7 @@ extension Node {
     private func answerAdmitted(_ request: PeerRequest, from hello: PeerHello) async -> PeerAnswer {
         switch request {
         case .join, .readdress, .enrol: break
-        case .rebuild, .baseline, .checks, .accounts, .session, .site, .renew, .recover:
+        case .rebuild, .baseline, .checks, .accounts, .session, .site, .renew, .recover, .orphans:
             if let objection = peerNetwork(context.network, authorize: hello) { return .refused(reason: objection) }
         }
         return await answer(request)
@@ -124,6 +124,7 @@ extension Node {
             } catch {
                 return .refused(reason: error.reason)
             }
+        case .orphans(let id, let request): return await orphanService.answer(request, from: id)
         case .session(_, let question): return .session(await proxy?.find(question))
         case .site(_, let request):
             guard let site else { return .refused(reason: "there is no Galera cluster here") }
@@ -140,7 +141,7 @@ extension PeerRequest {
             case .join(let applicant): applicant.id
             case .readdress(let member): member.id
             case .rebuild(let id, _), .baseline(let id), .checks(let id, _, _), .accounts(let id, _),
-                .session(let id, _), .site(let id, _), .renew(let id, _, _), .recover(let id, _):
+                .session(let id, _), .site(let id, _), .renew(let id, _, _), .recover(let id, _), .orphans(let id, _):
                 id
             case .enrol: ""
             }

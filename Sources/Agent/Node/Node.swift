@@ -32,6 +32,7 @@ final class Node: NodePart {
     let story: StoryTeller
     let permits: RebuildPermits
     let rota: BackupRota
+    let orphanService: OrphanService
     /// Asked by other members for its sessions.
     var proxy: MySQLProxy?
 
@@ -68,6 +69,7 @@ final class Node: NodePart {
                 .makeDriver(context.identity, consensus: consensus, relay: relay, relayServer: relayServer)
             served = ServedSite(bridge, leadership: leadership)
         }
+        orphanService = OrphanService(context, served: served)
         context.speaker = self
     }
 
@@ -158,6 +160,7 @@ final class Node: NodePart {
         credentials.stop()
         address.stop()
         primarySite.stop()
+        orphanService.stop()
         consensus.stop()
         consensus.replica.markCommitted()
         do { try await context.network.close().get() } catch {
@@ -230,8 +233,7 @@ extension Node: ConsensusObserver {
     /// The log is about to lose everything from `first` on, because the cluster went on without this node. Clients may have been told that
     /// it was written, so it is exported before. Rare enough to keep this node waiting.
     private func exportAbandoned(from first: LSN) throws(WALError) {
-        let stamp = ISO8601DateFormatter().string(from: Date()).replacingOccurrences(of: ":", with: "")
-        let directory = configuration.node.dataDirectory + "/orphans/log-" + stamp
+        let directory = OrphanFolder.newDirectory(in: configuration.node.dataDirectory + "/orphans", prefix: "log-")
         let export: OrphanExport
         do { export = try OrphanExport.write(consensus.log, from: first, to: directory) } catch {
             logger.critical(

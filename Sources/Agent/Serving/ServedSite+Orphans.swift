@@ -2,51 +2,124 @@ import APIModel
 import ClusterCore
 import Keeper
 import Logging
+import NIOPosix
 import NodeRuntime
 import Probes
 import ReplicatedLog
 
 /// Lets a diverged site rejoin once its orphans are dealt with.
 extension ServedSite {
+    var isDiverged: Bool { if case .diverged = bridge.bridge.state { true } else { false } }
+
+    var leaderReport: PeerReport? {
+        guard let report = consensus.raft.leader.flatMap(context.report(of:)) else { return nil }
+        return report.term.map { $0 == consensus.raft.term } ?? true ? report : nil
+    }
+
+    /// Keeps the site's data as it is. Orphans that the primary has applied are undone first, if they are still here:
+    /// replication is about to bring them back.
     func acceptOrphans() async throws(AdministrationError) {
-        guard case .diverged = bridge.bridge.state, let endpoint = bridge.site.chosen, bridge.orphans != nil else {
+        guard isDiverged, bridge.site.chosen != nil, bridge.orphans != nil else {
             throw .refused(reason: "the site is \(bridge.bridge.state.name): only exported orphans can be accepted")
         }
-        try leaveOwnHistory()
-        guard var own = consensus.raft.membership[identity.number], let galera = own.galera, context.leader != nil
-        else {
-            throw .unavailable(reason: "no leader is known", retryAfterSeconds: 1)
-        }
-        do {
-            let seen = try await bridge.observe(endpoint, inSync: true)
-            var accepted = galera.acceptedState
-            accepted.advance(to: GTIDState(seen.binlogState.gtids.filter { $0.domain == galera.domain }))
-            own.galera?.accepted = accepted.description
-            let answer = try await context.askLeader(.readdress(own)).get()
-            guard case .done = answer else { throw AgentError("the leader answers \(answer)") }
-            let deadline = ContinuousClock.now + .seconds(10)
-            while consensus.raft.membership[identity.number]?.galera != own.galera {
-                guard ContinuousClock.now < deadline else { throw AgentError("the new membership has not arrived") }
-                try await Task.sleep(for: .milliseconds(20))
+        try await administer {
+            var export = try await bridge.currentExport()
+            let applied = await findApplied(export.folder)
+            if !applied.isEmpty {
+                // If that is impossible, an administrator has changed those rows, presumably to undo them.
+                _ = try await bridge.undoOrphans(of: export.folder, only: applied, isDryRun: false)
+                export = try await bridge.currentExport()
             }
-        } catch { throw .unavailable(reason: "\(error)", retryAfterSeconds: 1) }
+            try await accept(through: export.through)
+            try await consensus.threads.runIfActive { [folder = export.folder] in
+                if folder.summary.state.isPending { try folder.setState(.accepted) }
+                try folder.markRejoined()
+            }
+        }
+    }
+
+    /// A site must be able to rejoin while the primary's databases are down, so a failure is only logged.
+    private func findApplied(_ folder: OrphanFolder) async -> Set<String> {
+        do { return try await OrphanSender(folder, context).findApplied() } catch {
+            logger.warning(
+                "cannot ask the primary which orphans it has applied; none of them is undone here",
+                metadata: ["error": "\(error)"])
+            return []
+        }
+    }
+
+    /// Undoes the orphans in the site's current export, and lets the site follow the primary.
+    ///
+    /// - Returns: why the site needs a reload instead; nil when it rejoins.
+    func rejoin(undoing folder: OrphanFolder, isDryRun: Bool) async throws -> String? {
+        if consensus.raft.divergedAt != nil, sharedPosition == nil { return Self.noSharedHistory }
+        if let obstacle = try await bridge.undoOrphans(of: folder, isDryRun: isDryRun) { return obstacle }
+        if isDryRun { return nil }
+        // The undo has a GTID too.
+        let export = try await bridge.currentExport()
+        guard export.folder.name == folder.name else { throw Self.newerOrphans(export.folder) }
+        try await accept(through: export.through)
+        bridge.retry()
+        try await consensus.threads.runIfActive { try folder.markRejoined() }
+        context.record("bridge.retry", "the orphans in \(folder.name) are undone, and the site rejoins")
+        return nil
+    }
+
+    static func newerOrphans(_ folder: OrphanFolder) -> AdministrationError {
+        .refused(
+            reason: "this site has written more transactions since the export. The export \(folder.name) has them all. "
+                + "Stop the clients that ignore read_only, and run the command again")
+    }
+
+    /// Records in the membership that the site's own transactions through `state` are not expected in the log.
+    private func accept(through state: GTIDState) async throws {
+        try leaveOwnHistory()
+        // A log that was cut back has no leader until the next heartbeat.
+        try await bridge.awaitLeaderReport()
+        guard var own = consensus.raft.membership[identity.number], let galera = own.galera, context.leader != nil
+        else { throw AgentError("no leader is known") }
+        var accepted = galera.acceptedState
+        accepted.advance(to: GTIDState(state.gtids.filter { $0.domain == galera.domain }))
+        own.galera?.accepted = accepted.description
+        let answer = try await context.askLeader(.readdress(own)).get()
+        guard case .done = answer else { throw AgentError("the leader answers \(answer)") }
+        let deadline = ContinuousClock.now + .seconds(10)
+        while consensus.raft.membership[identity.number]?.galera != own.galera {
+            guard ContinuousClock.now < deadline else { throw AgentError("the new membership has not arrived") }
+            try await Task.sleep(for: .milliseconds(20))
+        }
+    }
+
+    private static let noSharedHistory = "the log here no longer has what both sites share"
+
+    /// The last entry that a diverged log shares with the cluster's, and the membership there.
+    private var sharedPosition: (position: LogPosition, membership: MembershipRecord)? {
+        let raft = consensus.raft
+        guard let lsn = bridge.lastSharedLSN, let term = raft.log.term(at: lsn),
+            let known = raft.membershipRecords.last(where: { $0.position.lsn <= lsn })
+        else { return nil }
+        return (LogPosition(lsn: lsn, term: term), known)
     }
 
     /// After another site was made the cluster by force, the end of this log is in no other. It is exported, and the log goes on from where
     /// both are the same.
-    private func leaveOwnHistory() throws(AdministrationError) {
-        let raft = consensus.raft
-        guard let lsn = raft.divergedAt?.previous else { return }
-        let known = raft.membershipRecords.last { $0.position.lsn <= lsn }
-        guard context.leader != nil, let term = raft.log.term(at: lsn), let known else {
-            throw .refused(reason: "the log here no longer has what both sites share: run `wolfscale bridge reload`")
+    private func leaveOwnHistory() throws {
+        guard consensus.raft.divergedAt != nil else { return }
+        guard leaderReport != nil else { throw AgentError("no leader is known") }
+        guard let (position, membership) = sharedPosition else {
+            throw AdministrationError.refused(reason: "\(Self.noSharedHistory): run `wolfscale bridge reload`")
         }
-        do {
-            let state = try consensus.log.state(through: lsn)
-            let baseline = Baseline(position: LogPosition(lsn: lsn, term: term), membership: known, state: state)
-            consensus.install(baseline, asOf: raft.term)
-        } catch { throw .unavailable(reason: "\(error)", retryAfterSeconds: 1) }
+        let state = try consensus.log.state(through: position.lsn)
+        consensus.install(Baseline(position: position, membership: membership, state: state), asOf: consensus.raft.term)
         bridge.handle(.logRejoined)
-        context.record("member", "the log goes on after entry \(lsn), where both sites are the same")
+        context.record("member", "the log goes on after entry \(position.lsn), where both sites are the same")
+    }
+}
+
+/// Runs `body`, and reports any failure that is not an ``AdministrationError`` as one that may be retried.
+@NodeLoop
+func administer<Value>(_ body: @NodeLoop () async throws -> Value) async throws(AdministrationError) -> Value {
+    do { return try await body() } catch {
+        throw error as? AdministrationError ?? .unavailable(reason: "\(error)", retryAfterSeconds: 1)
     }
 }

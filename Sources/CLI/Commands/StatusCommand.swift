@@ -93,7 +93,7 @@ enum StatusReport {
 
     private static func orphans(_ orphans: OrphanRecord) -> String {
         "\(orphans.gtids) (\(orphans.transactions) \(orphans.transactions == 1 ? "transaction" : "transactions"), "
-            + "in \(orphans.sqlFile)): only this host had that. Apply what you need at the leader, then remove the folder"
+            + "in \(orphans.sqlFile)): only this host had that. Run `wolfscale orphans show`, then `apply` or `discard`"
     }
 
     private static func backup(_ backup: BackupStatus) -> String {

@@ -1,66 +1,141 @@
+import APIModel
 import ClusterCore
 import Foundation
 import Logging
 import MariaDBClient
+import MariaDBWire
+import NIOCore
 import NIOPosix
 import NodeRuntime
 import Probes
 import ReplicatedLog
 
-/// Transactions of this cluster that the log has not, written down before anything is done about them. (I6)
+/// Exports the transactions of this cluster that the log lacks, before anything is done about them (I6), and undoes them.
 extension BridgeDriver {
+    /// An earlier export of the same orphans is used again.
+    ///
     /// - Parameter wasSetBack: What the cluster wrote since then has the GTIDs of transactions in the log. So all of its own is written.
     func exportOrphans(from endpoint: SiteEndpoint, wasSetBack: Bool = false) async throws -> OrphanExport {
-        let through = bridge.divergedAt.map { $0.previous } ?? consensus.raft.committed
-        var common = try await position(through: max(through, consensus.log.first.previous))
+        if bridge.divergedAt != nil { try await awaitLeaderReport() }
+        var common = try await sharedPosition()
         if wasSetBack { common = GTIDPosition(common.gtids.filter { $0.domain != identity?.domain }) }
         let endpoint = site.best(for: need(after: common)) ?? endpoint
         let seen = try await wasSetBack ? look(at: endpoint) : observe(endpoint, inSync: true)
-        let domains = domains
-        let beyond = seen.binlogState.gtids.filter { domains.contains($0.domain) && !common.covers($0) }
-        let files = try await endpoint.control.query("SHOW BINARY LOGS").rows.compactMap { $0.first ?? nil }
-        guard let first = files.first else { throw KeeperError.wrongState("\(endpoint.name) has no binlogs") }
-        let stamp = ISO8601DateFormatter().string(from: Date()).replacingOccurrences(of: ":", with: "")
-        let directory = settings.orphanDirectory + "/" + stamp
-        let start = Self.exportStart(common, held: seen.binlogState.position).description
-        let (login, host, port) = (settings.login, endpoint.host, endpoint.port)
-        try await threads.runIfActive {
-            try FileManager.default.createDirectory(
-                atPath: directory, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
-            let options = directory + "/login.cnf"
-            let text =
-                "[client]\nhost=\(host)\nport=\(port)\nprotocol=tcp\nuser=\(Self.quoted(login.user))\n"
-                + "password=\(Self.quoted(login.password ?? ""))\n"
-            guard
-                FileManager.default.createFile(
-                    atPath: options, contents: Data(text.utf8), attributes: [.posixPermissions: 0o600])
-            else { throw KeeperError.commandFailed("can't write \(options)") }
-            defer { unlink(options) }
-            let program = try ManagedServer.find("mariadb-binlog")
-            // Strict, it fails when a domain of the start position has nothing after it.
-            var arguments = [
-                "--defaults-file=\(options)", "--read-from-remote-server", "--to-last-log", "--skip-gtid-strict-mode",
-            ]
-            if !start.isEmpty { arguments.append("--start-position=\(start)") }
-            try ManagedServer.run(
-                program, arguments + ["--verbose", "--base64-output=decode-rows", first],
-                output: directory + "/orphans.sql")
-            try ManagedServer.run(program, arguments + [first], output: directory + "/orphans.replay.sql")
+        let held = GTIDState(seen.binlogState.gtids.filter { [domains] in domains.contains($0.domain) })
+        var start = Self.exportStart(common, held: seen.binlogState.position)
+        // What a node wrote for itself is no orphan.
+        if !wasSetBack {
+            start.advance(to: GTIDPosition(seen.binlogState.gtids.filter { held.position[$0.domain] == nil }))
         }
-        let count = beyond.reduce(0) { sum, gtid in
-            sum + Int(gtid.sequence - min(gtid.sequence, common[gtid.domain]?.sequence ?? 0))
+        let range = OrphanManifest.Site(
+            after: GTIDState(start.gtids.filter { held.position[$0.domain] != nil }), through: held,
+            isIncomplete: need(after: common).missing(whenLogsBeginAfter: seen.binlogStart) != nil)
+        // An export gets its name when it is complete.
+        let draft = OrphanFolder(directory: "\(settings.orphanDirectory)/.draft-\(UUID().uuidString)")
+        do {
+            try await read(endpoint, seen, after: start, to: draft)
+            let (folder, isNew) = try await threads.runIfActive { [parent = settings.orphanDirectory] in
+                try ManagedServer.describe(draft)
+                let manifest = try draft.seal(
+                    shared: GTIDState(), site: wasSetBack ? nil : range, obstacle: wasSetBack ? Self.ambiguous : nil)
+                return try Self.publish(draft, manifest, in: parent)
+            }
+            if isNew { report(folder, isIncomplete: range.isIncomplete) }
+            let summary = try await threads.runIfActive { folder.summary }
+            let beyond = held.gtids.filter { !common.covers($0) }
+            return OrphanExport(
+                directory: folder.directory, gtids: beyond.map(\.description).joined(separator: ","),
+                count: summary.transactions ?? 0, exportedAt: summary.exportedAt)
+        } catch {
+            try? FileManager.default.removeItem(atPath: draft.directory)
+            throw error
         }
-        logger.critical(
-            "this cluster holds transactions that the log has not; they are exported",
-            metadata: ["path": "\(directory)"])
-        return OrphanExport(
-            directory: directory, gtids: beyond.map(\.description).joined(separator: ","), count: count,
-            exportedAt: Date().formatted(.iso8601))
     }
 
-    /// As a value in an option file.
-    nonisolated static func quoted(_ text: String) -> String {
-        "\"" + text.replacingOccurrences(of: "\\", with: "\\\\").replacingOccurrences(of: "\"", with: "\\\"") + "\""
+    /// The last entry that a diverged log shares with the leader's; nil when the log has not diverged.
+    ///
+    /// Raft reports the first contradiction that it meets, which may lie after the forced takeover. The leader knows
+    /// where that was.
+    package var lastSharedLSN: LSN? {
+        (bridge.divergedAt ?? consensus.raft.divergedAt).map {
+            min($0, delegate?.leaderReport?.eraStart ?? $0).previous
+        }
+    }
+
+    /// Gives up silently: an export without the report is better than none, and ``currentExport()`` completes it.
+    package func awaitLeaderReport() async throws {
+        let deadline = ContinuousClock.now + .seconds(10)
+        while delegate?.leaderReport == nil, ContinuousClock.now < deadline {
+            try await Task.sleep(for: .milliseconds(20))
+        }
+    }
+
+    /// The transactions through this position are no orphans.
+    private func sharedPosition() async throws -> GTIDPosition {
+        try await position(through: max(lastSharedLSN ?? consensus.raft.committed, consensus.log.first.previous))
+    }
+
+    private nonisolated static let ambiguous =
+        "the cluster was restored or replaced, so its GTIDs do not tell which of these transactions the primary has"
+
+    private func report(_ folder: OrphanFolder, isIncomplete: Bool) {
+        logger.critical(
+            "this cluster holds transactions that the log has not; they are exported",
+            metadata: ["path": "\(folder.directory)"])
+        guard isIncomplete else { return }
+        logger.error("the export in \(folder.directory) lacks transactions whose binary logs were purged")
+    }
+
+    private func read(
+        _ endpoint: SiteEndpoint, _ seen: GaleraObservation, after start: GTIDPosition, to draft: OrphanFolder
+    ) async throws {
+        func read(from position: GTIDPosition) async throws {
+            try await threads.runIfActive {
+                try? FileManager.default.removeItem(atPath: draft.directory)
+                try FileManager.default.createDirectory(
+                    atPath: draft.directory, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
+            }
+            var source = settings.login.binlogSource(
+                host: endpoint.host, port: endpoint.port, serverID: settings.replicaServerID,
+                start: GTIDPosition(position.gtids.compactMap(seen.binlogState.name(of:))),
+                fragmentBytesMax: settings.fragmentBytesMax, logger: logger)
+            source.gtidStrictMode = false
+            _ = try await OrphanReader.read(source, skipping: start, to: draft.directory)
+        }
+        let oldest = seen.binlogStart ?? GTIDPosition()
+        var first = start
+        first.advance(to: oldest)
+        do { try await read(from: first) } catch let error as BinlogSourceError {
+            guard [.positionPurged, .positionUnknown, .positionDiverged].contains(error.code) else { throw error }
+            try await read(from: oldest)
+        }
+    }
+
+    /// Gives the draft its name, or drops it in favour of an export with the same orphans.
+    private nonisolated static func publish(
+        _ draft: OrphanFolder, _ manifest: OrphanManifest, in parent: String
+    ) throws -> (OrphanFolder, isNew: Bool) {
+        var superseded: [OrphanFolder] = []
+        for other in OrphanFolder.all(in: parent).reversed() {
+            guard let new = manifest.site, let known = try? other.manifest(), let old = known.site, !old.hasRejoined,
+                known.state != .superseded
+            else { continue }
+            if known.fingerprint != nil, known.fingerprint == manifest.fingerprint {
+                try other.update { $0.site = new }
+                try FileManager.default.removeItem(atPath: draft.directory)
+                return (other, false)
+            }
+            if known.state.isPending, !new.isIncomplete, old.after.position.covers(new.after.position),
+                new.through.position.covers(old.through.position)
+            {
+                superseded.append(other)
+            }
+        }
+        let folder = OrphanFolder(directory: OrphanFolder.newDirectory(in: parent))
+        try FileManager.default.moveItem(atPath: draft.directory, toPath: folder.directory)
+        try folder.syncParents()
+        for other in superseded { try other.setState(.superseded) }
+        return (folder, true)
     }
 
     /// After what the log and the node have in common. A binlog can be read only from a GTID that it holds: in a domain in which the
@@ -70,5 +145,81 @@ extension BridgeDriver {
             common.gtids.compactMap { gtid in
                 held[gtid.domain].map { $0.sequence < gtid.sequence ? $0 : gtid }
             })
+    }
+
+    // MARK: Rejoining
+
+    /// The export that has every orphan of the diverged site, and the state through which that holds. Orphans that were
+    /// written since the last export are exported first.
+    package func currentExport() async throws -> (folder: OrphanFolder, through: GTIDState) {
+        try await awaitLeaderReport()
+        guard case .diverged = bridge.state, let endpoint = site.chosen else {
+            throw KeeperError.wrongState("the site is \(bridge.state.name), or none of its nodes is usable")
+        }
+        let seen = try await observe(endpoint, inSync: true)
+        let held = GTIDPosition(seen.binlogState.gtids.filter { [domains] in domains.contains($0.domain) })
+        let start = Self.exportStart(try await sharedPosition(), held: held)
+        if let folder = orphans.map({ OrphanFolder(directory: $0.directory) }),
+            let range = try await threads.runIfActive({ try? folder.manifest().site }), !range.hasRejoined,
+            range.through.position.covers(held), start.covers(range.after.position)
+        {
+            return (folder, range.through)
+        }
+        let export = try await exportOrphans(from: endpoint)
+        orphans = export
+        let folder = OrphanFolder(directory: export.directory)
+        return (folder, try await threads.runIfActive { try folder.manifest().site?.through ?? GTIDState() })
+    }
+
+    /// Reverses the orphans of an export at this site, all of them or none.
+    ///
+    /// - Parameter digests: limits it to these orphans.
+    /// - Returns: why they cannot be undone; nil when they are.
+    package func undoOrphans(
+        of folder: OrphanFolder, only digests: Set<String>? = nil, isDryRun: Bool
+    ) async throws -> String? {
+        guard let endpoint = site.chosen else { throw KeeperError.wrongState("no node of this site is usable") }
+        let (transactions, obstacle) = try await threads.runIfActive { [own = identity?.domain] in
+            try Self.load(folder, only: digests, domain: own)
+        }
+        if let obstacle { return obstacle }
+        let runner = SQLRunner(login(to: endpoint), deadline: .seconds(3_600), name: "orphans")
+        defer { runner.close() }
+        return try await runner.run { session throws(SQLError) in
+            try OrphanUndo.undo(transactions, isDryRun: isDryRun, session)
+        }
+    }
+
+    private nonisolated static func load(
+        _ folder: OrphanFolder, only digests: Set<String>?, domain: UInt32?
+    ) throws -> ([ByteBuffer], obstacle: String?) {
+        if digests == nil, try folder.manifest().site?.isIncomplete == true {
+            return ([], "the binary logs with the oldest orphans were purged")
+        }
+        let reader = try folder.reader()
+        var (transactions, size) = ([ByteBuffer](), 0)
+        while let events = try reader.next() {
+            let transaction = LoggedTransaction(events)
+            if transaction.isBookkeeping || digests?.contains(transaction.digest) == false { continue }
+            // Accepting its GTID would hide the transaction that the domain's writer logs under the same number.
+            if let gtid = transaction.gtid, gtid.domain != domain {
+                return ([], "\(gtid) was replicated to this site from elsewhere")
+            }
+            size += events.readableBytes
+            if size > OrphanUndo.bytesMax { return ([], "the orphans exceed \(OrphanUndo.bytesMax >> 20) MB") }
+            transactions.append(events)
+        }
+        return (transactions, nil)
+    }
+}
+
+extension ManagedServer {
+    /// Writes the text files of an export, which are empty when it has no transactions.
+    fileprivate static func describe(_ folder: OrphanFolder) throws {
+        let binlogs = folder.binlogs
+        guard binlogs.isEmpty else { return try describe(binlogs, in: folder.directory) }
+        for name in ["orphans.sql", "orphans.replay.sql"] {
+            try PrivateFile.write("", to: "\(folder.directory)/\(name)", mode: 0o600, replacing: false)
+        }
     }
 }

@@ -13,6 +13,8 @@ import WANLink
 /// What the driver hands to the rest of the node.
 @NodeLoop
 package protocol BridgeDriverDelegate: AnyObject {
+    /// Nil until the present leader has sent one.
+    var leaderReport: PeerReport? { get }
     func databaseMayLead(_ able: Bool)
     func databaseResigns(_ reason: String)
     func databaseHandsOver(to target: NodeNumber?)
@@ -45,7 +47,7 @@ package final class BridgeDriver {
     var sentAtMost = GTIDPosition()
     /// Everything of the log through here is in the cluster.
     package private(set) var applied: LSN = .zero
-    package private(set) var orphans: OrphanExport?
+    package internal(set) var orphans: OrphanExport?
     /// From where the capture is to read; nil when that is not known yet.
     var captureStart: GTIDPosition?
     /// When the present channel started; nil once it has stopped.

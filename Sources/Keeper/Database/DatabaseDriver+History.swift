@@ -113,8 +113,7 @@ extension DatabaseDriver {
     }
 
     func exportOrphans() async throws {
-        let stamp = ISO8601DateFormatter().string(from: Date()).replacingOccurrences(of: ":", with: "")
-        let directory = settings.orphanDirectory + "/" + stamp
+        let directory = OrphanFolder.newDirectory(in: settings.orphanDirectory)
         do { try await exportOrphans(to: directory) } catch {
             // Only if it is empty.
             rmdir(directory)
@@ -142,6 +141,9 @@ extension DatabaseDriver {
             try await server.exportOrphans(after: common.description, to: directory)
         } else {
             try await readOrphans(after: common, to: directory)
+        }
+        try await threads.runIfActive { [committed = consensus.raft.committed] in
+            _ = try OrphanFolder(directory: directory).seal(shared: try log.state(through: committed))
         }
         if known.isEmpty { known = try await threads.runIfActive { OrphanExport.lastGTIDs(in: directory) } }
         let count = Self.count(known, after: common)

@@ -34,6 +34,14 @@ extension OrphanExport {
         var files: [String] = []
         var gtids: [GTID] = []
         var next = first
+        var pending: [ByteBuffer] = []
+        func writeFile() throws {
+            let number = "\(files.count + 1)"
+            let file = "\(directory)/binlog." + String(repeating: "0", count: max(0, 6 - number.count)) + number
+            try Data(BinlogFile.bytes(of: pending).readableBytesView).write(to: URL(fileURLWithPath: file))
+            files.append(file)
+            pending = []
+        }
         while next <= log.last {
             let batches = try log.read(from: next, bytesMax: fileBytesMax)
             guard let last = batches.last?.last else { break }
@@ -42,14 +50,16 @@ extension OrphanExport {
             if entries.isEmpty { continue }
             // Those of a large transaction have the same GTID.
             for gtid in entries.compactMap(\.gtid) where gtids.last != gtid { gtids.append(gtid) }
-            let number = "\(files.count + 1)"
-            let file = "\(directory)/binlog." + String(repeating: "0", count: max(0, 6 - number.count)) + number
-            let bytes = BinlogFile.bytes(of: entries.map(\.body))
-            try Data(bytes.readableBytesView).write(to: URL(fileURLWithPath: file))
-            files.append(file)
+            pending += entries.map(\.body)
+            // A fragment may end inside an event, where a file must not end.
+            if entries.last?.part != .first, entries.last?.part != .middle { try writeFile() }
         }
+        if !pending.isEmpty { try writeFile() }
         // A witness has no program that could write them as text.
-        if !files.isEmpty { try? ManagedServer.describe(files, in: directory) }
+        if !files.isEmpty {
+            try? ManagedServer.describe(files, in: directory)
+            try OrphanFolder(directory: directory).seal(shared: GTIDState())
+        }
         let listed = gtids.prefix(100).map(\.description).joined(separator: ",") + (gtids.count > 100 ? ",…" : "")
         return OrphanExport(
             directory: directory, gtids: listed, count: gtids.count, exportedAt: Date().formatted(.iso8601))

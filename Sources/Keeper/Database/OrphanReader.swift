@@ -11,23 +11,30 @@ final class OrphanReader: @unchecked Sendable {  // all state is confined to the
     private static let fileBytesMax = 16 << 20
 
     private let directory: String
+    private let skipped: GTIDPosition
     private let ended: EventLoopPromise<Void>
     private var transactions: [ByteBuffer] = []
     private var size = 0
     private var files: [String] = []
 
-    private init(directory: String, ended: EventLoopPromise<Void>) {
+    private init(directory: String, skipped: GTIDPosition, ended: EventLoopPromise<Void>) {
+        self.skipped = skipped
         self.directory = directory
         self.ended = ended
     }
 
-    /// - Parameter configuration: begins behind the last transaction that is not wanted.
+    /// - Parameters:
+    ///   - configuration: begins behind the last transaction that is not wanted, or earlier.
+    ///   - skipped: transactions through this position are not written.
     /// - Returns: the paths of the files.
-    static func read(_ configuration: BinlogSource.Configuration, to directory: String) async throws -> [String] {
+    static func read(
+        _ configuration: BinlogSource.Configuration, skipping skipped: GTIDPosition = GTIDPosition(),
+        to directory: String
+    ) async throws -> [String] {
         // A thread of its own, since it writes to the disk.
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         let loop = group.next()
-        let reader = OrphanReader(directory: directory, ended: loop.makePromise())
+        let reader = OrphanReader(directory: directory, skipped: skipped, ended: loop.makePromise())
         do {
             let source = try await BinlogSource.connect(configuration, on: loop, delegate: reader).get()
             try await reader.ended.futureResult.get()
@@ -57,7 +64,8 @@ final class OrphanReader: @unchecked Sendable {  // all state is confined to the
 
 extension OrphanReader: BinlogSourceDelegate {
     func binlogSource(_ source: BinlogSource, captured transactions: [CapturedTransaction]) {
-        for transaction in transactions where transaction.events.readableBytes > 0 {
+        for transaction in transactions where transaction.events.readableBytes > 0 && !skipped.covers(transaction.gtid)
+        {
             self.transactions.append(transaction.events)
             size += transaction.events.readableBytes
             let isComplete = transaction.part == .whole || transaction.part == .last

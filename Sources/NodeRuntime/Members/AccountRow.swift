@@ -29,7 +29,7 @@ extension NodeContext {
         switch try await askLeader(.accounts(id: identity.nodeID, user: user)).get() {
         case .accounts(let rows): return rows
         case .refused(let reason), .tryLater(let reason): throw AgentError(reason)
-        case .welcome, .done, .askLeader, .certificate, .baseline, .checks, .session, .recovery:
+        case .welcome, .done, .askLeader, .certificate, .baseline, .checks, .session, .recovery, .orphans:
             throw AgentError("the leader has changed")
         }
     }

@@ -39,7 +39,7 @@ package struct MemberClient {
                     lastAnswer = .now
                     reason = "\(address): \(why)"
                 case .success(.done), .success(.certificate), .success(.baseline), .success(.checks),
-                    .success(.accounts), .success(.session), .success(.recovery):
+                    .success(.accounts), .success(.session), .success(.recovery), .success(.orphans):
                     break
                 case .failure(let error):
                     reason = "\(address): \(error)"
@@ -83,10 +83,12 @@ package struct MemberClient {
 
 extension NodeContext {
     /// Asks the leader, which may be this node.
-    package func askLeader(_ request: PeerRequest) async -> Result<PeerAnswer, any Error> {
+    package func askLeader(
+        _ request: PeerRequest, within limit: Duration = .seconds(15)
+    ) async -> Result<PeerAnswer, any Error> {
         guard let leader else { return .failure(AgentError("the cluster has no leader at the moment")) }
         if leader.number == identity.number, let speaker { return .success(await speaker.answer(request)) }
-        return await MemberClient(network: network, logger: logger).ask(request, leader.address)
+        return await MemberClient(network: network, logger: logger).ask(request, leader.address, within: limit)
     }
 
     /// The same for a node that no leader can reach, because it has another address than the members know.

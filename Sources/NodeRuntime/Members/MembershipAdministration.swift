@@ -35,7 +35,7 @@ package final class MembershipAdministration {
             case .join(let applicant): return try await admit(applicant)
             case .readdress(let member): return try await readdress(member)
             case .enrol: return .refused(reason: "this cluster has no certificates: join without a token")
-            case .rebuild, .baseline, .checks, .accounts, .session, .site, .renew, .recover:
+            case .rebuild, .baseline, .checks, .accounts, .session, .site, .renew, .recover, .orphans:
                 return .refused(reason: "only members may ask for that")
             }
         } catch let error as ProposeError {

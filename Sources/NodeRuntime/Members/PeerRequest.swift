@@ -35,6 +35,8 @@ package enum PeerRequest: Codable, Sendable {
 
     /// You have more of the log than I: go on without those that are lost.
     case recover(id: String, RecoveryRequest)
+    /// Write my orphans to your database.
+    case orphans(id: String, OrphanTransfer)
 
     package struct Enrolment: Codable, Sendable {
         /// The token's.
@@ -92,6 +94,7 @@ package enum PeerAnswer: Codable, Sendable {
     case accounts([AccountRow])
     case session(SessionLocation?)
     case recovery(RecoveryPlan)
+    case orphans(OrphanTransfer.Answer)
 
     package struct Issued: Codable, Sendable {
         /// PEM, both.

@@ -231,6 +231,24 @@ extension FakeAdministration {
         throw .refused(reason: "this node bridges no Galera cluster")
     }
 
+    func bridgeConflict() async throws(AdministrationError) -> BridgeConflict {
+        throw .refused(reason: "this node bridges no Galera cluster")
+    }
+
+    func orphanExports() async throws(AdministrationError) -> [OrphanExportSummary] { [] }
+
+    func orphans(in export: String, from first: Int) async throws(AdministrationError) -> OrphanPage {
+        throw .notFound(reason: "this member has no such export")
+    }
+
+    func applyOrphans(in export: String, _ request: OrphanRequest) async throws(AdministrationError) -> OrphanReport {
+        OrphanReport(name: export, dryRun: request.dryRun == true)
+    }
+
+    func discardOrphans(in export: String, _ request: OrphanRequest) async throws(AdministrationError) -> OrphanReport {
+        OrphanReport(name: export, dryRun: request.dryRun == true)
+    }
+
     func siteReload() async throws(AdministrationError) -> SiteReloadStatus {
         throw .refused(reason: "this node bridges no Galera cluster")
     }

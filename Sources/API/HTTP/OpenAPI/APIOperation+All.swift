@@ -173,5 +173,33 @@ extension APIOperation {
             method: "POST", path: "/bridge/reload", need: .administer,
             summary: "Replace the data of this node's site of a bridge by the other site's",
             body: "SiteReloadRequest", needsBody: false, answer: "SiteReload", failures: [409, 413, 415, 503]),
+        APIOperation(
+            method: "GET", path: "/bridge/conflict", need: .administer,
+            summary: "The row at which the applier of this node's site stopped", answer: "BridgeConflict",
+            failures: [404, 409, 503]),
+        APIOperation(
+            method: "GET", path: "/orphans", need: .administer, summary: "This node's exports of orphans",
+            answer: "OrphanExports", failures: [503]),
+        APIOperation(
+            method: "GET", path: "/orphans/{name}", need: .administer,
+            summary: "The transactions of an export, a page at a time",
+            parameters: [
+                .export,
+                Parameter(
+                    name: "from", place: .query, description: "The field `next` of the previous page.",
+                    schema: #"{"type":"integer","minimum":0,"default":0}"#),
+            ], answer: "OrphanPage", failures: [404, 409, 503]),
+        APIOperation(
+            method: "POST", path: "/orphans/{name}/apply", need: .administer,
+            summary: "Write an export's transactions to the primary, except those that conflict",
+            description: "A diverged site of a bridge then undoes its orphans and rejoins. It is safe to repeat.",
+            parameters: [.export], body: "OrphanRequest", needsBody: false, answer: "OrphanReport",
+            failures: [404, 409, 413, 415, 503]),
+        APIOperation(
+            method: "POST", path: "/orphans/{name}/discard", need: .administer,
+            summary: "Give up an export's transactions, and keep its files",
+            description: "A diverged site of a bridge undoes its orphans and rejoins.",
+            parameters: [.export], body: "OrphanRequest", needsBody: false, answer: "OrphanReport",
+            failures: [404, 409, 413, 415, 503]),
     ]
 }

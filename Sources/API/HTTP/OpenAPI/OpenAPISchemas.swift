@@ -2,7 +2,7 @@ import APIModel
 
 /// The JSON schemas of bodies and answers, by name, as JSON text.
 enum OpenAPISchemas {
-    static let all: [(name: String, text: String)] = problems + writes + queries + cluster
+    static let all: [(name: String, text: String)] = problems + writes + queries + cluster + orphans
 
     private static let problems: [(String, String)] = [
         (

@@ -110,8 +110,47 @@ struct AdministrationRoutes {
         }
     }
 
-    /// `POST /bridge/retry` and `/bridge/reload`
+    /// `/orphans`. The answers hold row data, so reading needs the admin role too.
+    func addOrphans(to router: RouterGroup<APIContext>) {
+        @Sendable func export(_ context: APIContext) throws -> String {
+            let name = try context.parameters.require("name")
+            return name.removingPercentEncoding ?? name
+        }
+        router.get("/orphans") { request, _ in
+            try await change(request, as: Nothing.self) { _ throws(AdministrationError) in
+                try await administration.orphanExports()
+            }
+        }
+        router.get("/orphans/{name}") { request, context in
+            let name = try export(context)
+            guard let first = Int(request.uri.queryParameters["from"] ?? "0"), first >= 0 else {
+                throw Problem.badRequest("The parameter 'from' must be a whole number, 0 or more.")
+            }
+            return try await change(request, as: Nothing.self) { _ throws(AdministrationError) in
+                try await administration.orphans(in: name, from: first)
+            }
+        }
+        router.post("/orphans/{name}/apply") { request, context in
+            let name = try export(context)
+            return try await change(request, as: OrphanRequest.self) { wish throws(AdministrationError) in
+                try await administration.applyOrphans(in: name, wish)
+            }
+        }
+        router.post("/orphans/{name}/discard") { request, context in
+            let name = try export(context)
+            return try await change(request, as: OrphanRequest.self) { wish throws(AdministrationError) in
+                try await administration.discardOrphans(in: name, wish)
+            }
+        }
+    }
+
+    /// `POST /bridge/retry`, `POST /bridge/reload` and `GET /bridge/conflict`
     func addBridge(to router: RouterGroup<APIContext>) {
+        router.get("/bridge/conflict") { request, _ in
+            try await change(request, as: Nothing.self) { _ throws(AdministrationError) in
+                try await administration.bridgeConflict()
+            }
+        }
         router.post("/bridge/reload") { request, _ in
             try await change(request, as: SiteReloadRequest.self) { wish throws(AdministrationError) in
                 try await administration.reloadSite(wish)

@@ -1,0 +1,63 @@
+extension OpenAPISchemas {
+    static let orphans: [(String, String)] = [
+        (
+            "OrphanExports",
+            """
+            {"type":"array","items":{"type":"object","properties":{"name":{"type":"string"},"directory":{"type":"string"},
+            "exported_at":{"type":"string"},"transactions":{"type":["integer","null"]},"obstacle":{"type":["string","null"]},
+            "state":{"type":"string","enum":["open","partial","applied","discarded","accepted","superseded","unknown"]}}}}
+            """
+        ),
+        (
+            "RowChange",
+            """
+            {"type":"object","description":"Values are written like SQL literals, and long ones are shortened.","properties":{
+            "table":{"type":"string"},"columns":{"type":"array","items":{"type":"string"}},
+            "before":{"type":["array","null"],"items":{"type":"string"}},
+            "after":{"type":["array","null"],"items":{"type":"string"}},
+            "current":{"type":["array","null"],"items":{"type":"string"}}}}
+            """
+        ),
+        (
+            "LoggedTransaction",
+            """
+            {"type":"object","properties":{"gtid":{"type":"string"},"time":{"type":"string"},
+            "statements":{"type":"array","items":{"type":"string"}},
+            "changes":{"type":"array","items":{"$ref":"#/components/schemas/RowChange"}},
+            "omitted":{"type":"integer"},"problem":{"type":["string","null"]}}}
+            """
+        ),
+        (
+            "OrphanPage",
+            """
+            {"type":"object","properties":{"next":{"type":["integer","null"]},
+            "transactions":{"type":"array","items":{"$ref":"#/components/schemas/LoggedTransaction"}}}}
+            """
+        ),
+        ("OrphanRequest", #"{"type":"object","properties":{"dry_run":{"type":"boolean"}}}"#),
+        (
+            "OrphanOutcome",
+            """
+            {"type":"object","properties":{"gtid":{"type":"string"},"result":{"type":"string","enum":["conflict","unsupported"]},
+            "reason":{"type":"string"},"change":{"$ref":"#/components/schemas/RowChange"}}}
+            """
+        ),
+        (
+            "OrphanReport",
+            """
+            {"type":"object","properties":{"name":{"type":"string"},"dry_run":{"type":"boolean"},"applied":{"type":"integer"},
+            "already_applied":{"type":"integer"},"conflicts":{"type":"integer"},"unsupported":{"type":"integer"},
+            "unapplied":{"type":"array","items":{"$ref":"#/components/schemas/OrphanOutcome"}},
+            "rejoins":{"type":["boolean","null"]},"reload_reason":{"type":["string","null"]}}}
+            """
+        ),
+        (
+            "BridgeConflict",
+            """
+            {"type":"object","properties":{"node":{"type":"string"},"error":{"type":"string"},
+            "transaction":{"oneOf":[{"$ref":"#/components/schemas/LoggedTransaction"},{"type":"null"}]},
+            "conflict":{"oneOf":[{"$ref":"#/components/schemas/OrphanOutcome"},{"type":"null"}]}}}
+            """
+        ),
+    ]
+}

@@ -1,0 +1,112 @@
+import APIModel
+import ClusterCore
+import MariaDBClient
+import MariaDBWire
+import NIOCore
+
+/// Applies orphans at the primary in their order, each as one transaction or not at all.
+struct OrphanApplier {
+    private var writer: RowChangeWriter
+    /// The rows of transactions that were not applied, by hash, with the transaction's GTID. A later change to such a row
+    /// could match its before-image by chance, and overwrite what the primary wrote.
+    private var blockedRows: [Int: String] = [:]
+
+    private static let attemptsMax = 5
+    /// A deadlock or a failed Galera certification, a lock wait timeout, and a row that changed under a snapshot.
+    private static let transientErrors: Set<UInt32> = [1213, 1205, 1020]
+
+    init(isDryRun: Bool) { writer = RowChangeWriter(isDryRun: isDryRun) }
+
+    mutating func apply(_ transactions: [ByteBuffer], _ session: SQLSession) throws(SQLError) -> [OrphanOutcome] {
+        try writer.prepare(session)
+        if !writer.isDryRun, !transactions.isEmpty {
+            try Self.requireWritable(session)
+            try OrphanLedger.applied.create(session)
+        }
+        var outcomes: [OrphanOutcome] = []
+        for events in transactions {
+            let transaction = LoggedTransaction(events)
+            let outcome = try applyWithRetries(transaction, session)
+            if outcome.result == .conflict || outcome.result == .unsupported { try block(transaction, session) }
+            outcomes.append(outcome)
+        }
+        return outcomes
+    }
+
+    private mutating func applyWithRetries(
+        _ transaction: LoggedTransaction, _ session: SQLSession
+    ) throws(SQLError) -> OrphanOutcome {
+        var attempts = 0
+        while true {
+            do throws(SQLError) { return try apply(transaction, session) } catch {
+                attempts += 1
+                guard Self.transientErrors.contains(error.errno), attempts < Self.attemptsMax else { throw error }
+                try writer.rollBack(session)
+            }
+        }
+    }
+
+    private mutating func apply(
+        _ transaction: LoggedTransaction, _ session: SQLSession
+    ) throws(SQLError) -> OrphanOutcome {
+        let (gtid, digest) = (transaction.name, transaction.digest)
+        guard try OrphanLedger.applied.find([digest], session).isEmpty else {
+            return OrphanOutcome(gtid: gtid, result: .alreadyApplied)
+        }
+        if let reason = transaction.obstacle { return OrphanOutcome(gtid: gtid, result: .unsupported, reason: reason) }
+        try writer.begin(session)
+        // If another session applies the same orphan, this insert fails.
+        if !writer.isDryRun { try session.query(OrphanLedger.applied.insertion(digest: digest, gtid: gtid)) }
+        for change in transaction.applicationChanges {
+            var refusal = try dependency(of: change, session)
+            if refusal == nil { refusal = try writer.write(change, session) }
+            guard let refusal else { continue }
+            try writer.rollBack(session)
+            return OrphanOutcome(gtid: gtid, result: refusal.result, reason: refusal.reason, change: refusal.change)
+        }
+        if !writer.isDryRun { try Self.requireWritable(session) }
+        try writer.commit(session)
+        return OrphanOutcome(gtid: gtid, result: .applied)
+    }
+
+    /// The agent's account ignores `read_only`.
+    private static func requireWritable(_ session: SQLSession) throws(SQLError) {
+        guard try session.query("SELECT @@global.read_only IN ('0', 'OFF')").scalar == "1" else {
+            throw SQLError(kind: .client, message: "the primary has become read-only")
+        }
+    }
+
+    // MARK: Transactions that build on one that was not applied
+
+    private mutating func dependency(
+        of change: RowChange, _ session: SQLSession
+    ) throws(SQLError) -> RowChangeWriter.Refusal? {
+        guard !blockedRows.isEmpty, let table = try definition(for: change, session) else { return nil }
+        // Inserting a row without a key depends on nothing.
+        let inserted = change.after.flatMap { table.keys(of: $0).isEmpty ? nil : $0 }
+        guard let gtid = Self.hashes([change.before, inserted], table).compactMap({ blockedRows[$0] }).first else {
+            return nil
+        }
+        return RowChangeWriter.Refusal(
+            result: .conflict, reason: "it changes the same row as \(gtid), which was not applied",
+            change: DisplayedChange(change, table: table))
+    }
+
+    private mutating func block(_ transaction: LoggedTransaction, _ session: SQLSession) throws(SQLError) {
+        for change in transaction.applicationChanges {
+            guard let table = try definition(for: change, session) else { continue }
+            for hash in Self.hashes([change.before, change.after], table) where blockedRows[hash] == nil {
+                blockedRows[hash] = transaction.name
+            }
+        }
+    }
+
+    private mutating func definition(for change: RowChange, _ session: SQLSession) throws(SQLError) -> TableDefinition?
+    {
+        try writer.catalog.table(change.table.name, session).flatMap { $0.matches(change.table) ? $0 : nil }
+    }
+
+    private static func hashes(_ rows: [[LoggedValue]?], _ table: TableDefinition) -> [Int] {
+        rows.compactMap { $0 }.map { table.hash(table.keys(of: $0).first ?? table.storedColumns, $0) }
+    }
+}
