@@ -173,6 +173,10 @@ struct BridgeTests {
                 return true
             }
             try lab.waitUntil(lab.agentA, is: "replica")
+            // The capture starts again, although site B never had the accepted transactions.
+            lab.agentB.endAgent(SIGTERM)
+            try lab.agentB.start(.again)
+            try other.query("INSERT INTO appends VALUES (106, 'b3', 'after the restart')")
             try lab.waitUntilEqualPositions(from: lab.b)
             try lab.requireEqual()
             try lab.switchOver(to: lab.agentA, at: lab.agentB)

@@ -246,11 +246,10 @@ extension BridgeDriver {
         if let missing = need(after: logged).missing(whenLogsBeginAfter: seen.binlogStart) {
             throw KeeperError.wrongState("\(endpoint.name): \(missing). \(Self.missingBinlogsAdvice)")
         }
-        let present = seen.binlogState.position
-        // A domain that its binlog does not know can't be named; in one that the log does not know only what comes from now on counts.
-        let known = Set(logged.gtids.map(\.domain)).union([identity.domain]).union(otherDomains)
-        var start = GTIDPosition(logged.gtids.compactMap(seen.binlogState.name(of:)))
-        start.advance(to: GTIDPosition(present.gtids.filter { !known.contains($0.domain) }))
+        // Only the own domain is shipped, so the others are read from the present on. The log's position in them may be one
+        // that this node never had: it includes the orphans that another site keeps.
+        var start = GTIDPosition(seen.binlogState.position.gtids.filter { $0.domain != identity.domain })
+        if let own = logged[identity.domain].flatMap(seen.binlogState.name) { start.advance(to: own) }
         try await continueCount(at: endpoint, seen, after: logged)
         try await capture.attach(
             settings.login.binlogSource(

@@ -19,7 +19,8 @@ extension BridgeDriver {
 
     /// Whether applications can write at this site now.
     package var isWritable: Bool {
-        isSource && bridge.site.takesWrites
+        // An agent that has just started leaves the nodes as they are.
+        (isSource && bridge.site.takesWrites || consensus.raft.role == .leader && bridge.site == .untouched)
             && site.endpoints.contains { endpoint in
                 endpoint.tracker.assessment.verdict.isUsable && endpoint.observation?.isReadOnly == false
             }
@@ -38,7 +39,7 @@ extension BridgeDriver {
             awaitedLease: awaitedLease.map {
                 SiteProblem.AwaitedLease(site: $0.site, seconds: Int($0.left / .seconds(1)) + 1)
             },
-            otherCluster: otherCluster, filters: filters, unshipped: unshipped)
+            lastFailure: attempts.lastReason, otherCluster: otherCluster, filters: filters, unshipped: unshipped)
     }
 
     /// Nodes that form a cluster with another UUID than this site's. Without a usable node, that cluster has replaced it.

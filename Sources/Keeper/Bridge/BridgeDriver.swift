@@ -63,7 +63,7 @@ package final class BridgeDriver {
     var foreignDomains = ForeignDomains()
     package var lastNote: BridgeNotice?
     private var work: Task<Void, Never>?
-    private var attempts = BridgeRetryPolicy()
+    private(set) var attempts = BridgeRetryPolicy()
     private var measuring: Task<Void, Never>?
     /// The last transaction that this site wrote itself although it is fed; nil when there is none.
     var strayWrite: GTID?

@@ -9,7 +9,7 @@ struct BridgeRetryPolicy {
     static let shortPausesMax = 40
 
     private var pauses = 0
-    private var lastReason: String?
+    private(set) var lastReason: String?
 
     /// How long to wait before the next attempt.
     mutating func pause(in state: BridgeState) -> Duration {

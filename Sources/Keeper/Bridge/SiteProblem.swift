@@ -29,6 +29,8 @@ package struct SiteProblem: Sendable, Equatable {
         /// With one, the writes move by themselves.
         var hasWitness = false
         var awaitedLease: AwaitedLease?
+        /// Why the last step towards a running site failed.
+        var lastFailure: String?
         /// Nodes that form a cluster with another UUID.
         var otherCluster: [String] = []
         var filters: [Filter] = []
@@ -85,7 +87,8 @@ package struct SiteProblem: Sendable, Equatable {
             return SiteProblem(
                 reason: "replication stopped at \(reason)",
                 advice:
-                    "correct the row, the schema or the setting at this site, then run `wolfscale bridge retry` there; nothing is skipped"
+                    "run `wolfscale bridge conflict` there to see the transaction. Correct the row, the schema or the setting, then "
+                    + "run `wolfscale bridge retry`; nothing is skipped"
             )
         case .fenced(let reason):
             return SiteProblem(
@@ -96,7 +99,7 @@ package struct SiteProblem: Sendable, Equatable {
             return SiteProblem(
                 reason: reason,
                 advice:
-                    "read what was exported and undo it at this site, then run `wolfscale bridge retry --accept-orphans` there"
+                    "run `wolfscale orphans show` there, then `wolfscale orphans apply` or `wolfscale orphans discard`"
             )
         case .needsCopy(let reason):
             return SiteProblem(reason: reason, advice: "run `wolfscale bridge reload` there")
@@ -104,7 +107,10 @@ package struct SiteProblem: Sendable, Equatable {
             return SiteProblem(
                 reason: "what is written at this site does not reach \(view.other) yet", action: "connecting")
         case .waiting, .following, .promoting, .draining, .stopped:
-            guard let lease = view.awaitedLease else { return SiteProblem(reason: "this site is \(view.state.name)") }
+            guard let lease = view.awaitedLease else {
+                return SiteProblem(
+                    reason: "this site is \(view.state.name)" + (view.lastFailure.map { ": \($0)" } ?? ""))
+            }
             return SiteProblem(
                 reason: "this site takes no writes yet, because the site of \(lease.site) may still be writable",
                 action: "waiting \(lease.seconds) s for its lease to expire")

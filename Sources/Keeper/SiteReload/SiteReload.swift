@@ -174,7 +174,10 @@ package final class SiteReload: NodePart {
             status.step = "exporting the writes that only this site has"
             try await Task.sleep(for: .milliseconds(100))
         }
-        return if case .diverged = bridge.bridge.state { bridge.orphans } else { nil }
+        guard case .diverged = bridge.bridge.state else { return nil }
+        // An administrator may have written more since the first export.
+        if bridge.site.chosen != nil { _ = try await bridge.currentExport() }
+        return bridge.orphans
     }
 
     /// A node that has just started does not know it yet.
@@ -194,8 +197,20 @@ package final class SiteReload: NodePart {
         }
         if let exported { return exported }
         if try await wasSetBack(endpoint) { return try await bridge.exportOrphans(from: endpoint, wasSetBack: true) }
-        guard case .orphans = try await bridge.compare(endpoint, through: .zero) else { return nil }
-        return try await bridge.exportOrphans(from: endpoint)
+        return try await hasOrphans(endpoint) ? bridge.exportOrphans(from: endpoint) : nil
+    }
+
+    private func hasOrphans(_ endpoint: SiteEndpoint) async throws -> Bool {
+        switch try await bridge.compare(endpoint, through: .zero) {
+        case .orphans: return true
+        case .contained: return false
+        case .needsCopy:
+            // A site that lacks something may still hold writes that no other site has.
+            guard let domain = bridge.identity?.domain, try await !Self.isEmpty(endpoint),
+                let own = try await bridge.observe(endpoint, inSync: true).binlogState.position[domain]
+            else { return false }
+            return try await !bridge.position(through: consensus.raft.committed).covers(own)
+        }
     }
 
     /// Fences a cluster with a new UUID, and exports all that it wrote itself.

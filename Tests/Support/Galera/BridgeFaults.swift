@@ -181,6 +181,11 @@ public struct BridgeFaultInjector {
         if (site["trouble"] as? String)?.contains("new UUID") == true {
             try Self.command(agent, "bridge", "retry")
         } else if site["state"] as? String == "diverged", mayHaveOrphans {
+            // Conflicts make it fail, and stay in the export.
+            let said = try Lab.run(Lab.agent, ["orphans", "apply", "--config", agent.configuration], expecting: nil)
+                .output
+            guard said.contains("wolfscale bridge reload") else { return }
+            Lab.tell("\(agent.id) is reloaded: \(said.suffix(300))")
             try Self.command(agent, "bridge", "reload", "--yes")
         }
     }

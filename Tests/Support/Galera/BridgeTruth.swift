@@ -54,7 +54,9 @@ public final class BridgeTruth: @unchecked Sendable {
             if let since = wrong?.since, now - since > Self.patience {
                 let text = "\(agent.id) says '\(line ?? "")' for \(Int(now - since)) s, but \(how)"
                 Lab.tell(text)
-                lock.withLock { if found.last?.contains(how) != true { found.append(text) } }
+                lock.withLock { found.append(text) }
+                // Once for each episode.
+                wrong = (.infinity, how)
             }
         }
     }
