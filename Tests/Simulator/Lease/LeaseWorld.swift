@@ -182,12 +182,14 @@ final class LeaseWorld {
             agents[index].plan = nil
             counts.switchovers += 1
             handle(.transferLeadership(to: nil), at: index)
+        case .restart where sabotage == .extendsUnannounced:
+            arm(index, until: now + SiteLease.restartGrace)
+            agents[index].stoppedUntil = time + 15 * Self.second
         case .restart:
             let isAnnounced = raft.membership[raft.node]?.lease?.restartTerm == raft.term
             if !isAnnounced { propose(agents[index].lease.announceRestart(raft, now: now), at: index) }
             guard isAnnounced && isCommitted || isLate else { return }
             if case .held(let expiry) = status { arm(index, until: expiry) }
-            if sabotage == .extendsUnannounced { arm(index, until: now + SiteLease.restartGrace) }
             if !isLate { counts.cleanRestarts += 1 }
             // Long enough for a caretaker to be elected, in some runs.
             agents[index].stoppedUntil = time + chance.below(15) * Self.second
