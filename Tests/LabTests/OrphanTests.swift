@@ -54,7 +54,7 @@ struct OrphanTests {
 
             let list = try Self.command(lab.agentA, "orphans", "list")
             #expect(list.split(separator: "\n").count == 2, "\(list)")
-            #expect(try Self.command(lab.agentA, "orphans", "show").contains("after:  id=2, value=100"))
+            #expect(try Self.command(lab.agentA, "orphans", "show").contains("after:   id=2, value=100"))
             let plan = try Self.command(lab.agentA, "orphans", "apply", "--dry-run", expecting: 1)
             #expect(plan.contains("1 in conflict, 0 unsupported") && plan.contains("would undo"), "\(plan)")
             #expect(try b.query("SELECT COUNT(*) <= 20 FROM appends").scalar == "1")

@@ -61,8 +61,12 @@ final class OrphanService: NodePart {
                 throw AdministrationError.refused(
                     reason: "the export \(name) cannot be applied: \(obstacle). Read \(folder.directory)/orphans.sql")
             }
-            let report = try await OrphanSender(folder, context).apply(isDryRun: isDryRun)
-            return (report, report.conflicts + report.unsupported == 0 ? .applied : .partial)
+            do {
+                let report = try await OrphanSender(folder, context).apply(isDryRun: isDryRun)
+                return (report, report.conflicts + report.unsupported == 0 ? .applied : .partial)
+            } catch {
+                throw AgentError("\(name) is not applied completely: \(error). It is safe to run the command again")
+            }
         }
     }
 

@@ -23,10 +23,9 @@ extension BridgeDriver {
         let seen = try await wasSetBack ? look(at: endpoint) : observe(endpoint, inSync: true)
         let held = GTIDState(seen.binlogState.gtids.filter { [domains] in domains.contains($0.domain) })
         var start = Self.exportStart(common, held: seen.binlogState.position)
-        // What a node wrote for itself is no orphan.
-        if !wasSetBack {
-            start.advance(to: GTIDPosition(seen.binlogState.gtids.filter { held.position[$0.domain] == nil }))
-        }
+        // The bridge does not ship other domains, so they hold no orphans. A reload would still discard them.
+        let others = GTIDPosition(seen.binlogState.gtids.filter { !wasSetBack && held.position[$0.domain] == nil })
+        start.advance(to: others)
         let range = OrphanManifest.Site(
             after: GTIDState(start.gtids.filter { held.position[$0.domain] != nil }), through: held,
             isIncomplete: need(after: common).missing(whenLogsBeginAfter: seen.binlogStart) != nil)
@@ -34,6 +33,14 @@ extension BridgeDriver {
         let draft = OrphanFolder(directory: "\(settings.orphanDirectory)/.draft-\(UUID().uuidString)")
         do {
             try await read(endpoint, seen, after: start, to: draft)
+            if !others.isEmpty {
+                let aside = OrphanFolder(directory: draft.directory + "/other-domains")
+                try await read(endpoint, seen, after: held.position, to: aside)
+                try await threads.runIfActive {
+                    try ManagedServer.describe(aside)
+                    try aside.seal(shared: GTIDState())
+                }
+            }
             let (folder, isNew) = try await threads.runIfActive { [parent = settings.orphanDirectory] in
                 try ManagedServer.describe(draft)
                 let manifest = try draft.seal(

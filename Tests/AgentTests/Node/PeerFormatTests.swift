@@ -60,6 +60,8 @@ import Testing
         #"{"rebuild": {"id": "db2", "isWanted": true}}"#, #"{"baseline": {"id": "db2"}}"#,
         #"{"checks": {"id": "db2", "run": "r", "through": 40}}"#,
         #"{"accounts": {"id": "db2", "user": "app"}}"#,
+        #"{"orphans": {"id": "db2", "_1": {"apply": {"_0": {"job": "j", "isDryRun": true, "offset": 3, "events": "AQI="}}}}}"#,
+        #"{"orphans": {"id": "db2", "_1": {"findApplied": {"digests": ["ab"]}}}}"#,
         #"{"site": {"id": "db2", "_1": {"look": {"through": 40, "gtid": "1-1-9"}}}}"#,
         """
         {"site": {"id": "db2", "_1": {"rows": {"_0": {"schema": "shop", "name": "t", "columns": ["a"], "floats": [],
@@ -70,7 +72,21 @@ import Testing
         try Recorded.check(PeerRequest.self, json: recorded)
     }
 
+    @Test func theManifestOfAnExport() throws {
+        try Recorded.check(
+            OrphanManifest.self,
+            json: """
+                {"state": "open", "exported_at": "2026-12-17T14:05:00Z", "transactions": 2, "shared": "0-1-9", "fingerprint": "ab",
+                "obstacle": "no", "site": {"after": "1-1-9", "through": "1-1-11", "incomplete": false, "rejoined": true}}
+                """)
+    }
+
     private static let answers: [String] = [
+        #"{"orphans": {"_0": {"applied": {"digests": ["ab"]}}}}"#,
+        """
+        {"orphans": {"_0": {"outcomes": {"_0": [{"gtid": "1-1-9", "result": "conflict", "reason": "no",
+        "change": {"table": "shop.t", "columns": ["a"], "before": ["1"], "after": null, "current": ["2"]}}]}}}}
+        """,
         """
         {"welcome": {"_0": {"clusterName": "shop", "clusterID": "c1", "clusterSecret": [1, 255], "number": 2,
         "membership": \(membership), "position": {"lsn": 40, "term": 6}, "removed": {"db3": 803217900}}}}
