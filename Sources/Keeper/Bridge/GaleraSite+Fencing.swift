@@ -72,7 +72,7 @@ extension GaleraSite {
         let runsEvents = events?.run == true
         var isLeased = false
         if case .held(let expiry) = delegate?.leaseStatus {
-            try await endpoint.watchdog.arm(until: expiry)
+            try await endpoint.watchdog.enforce(expiry, tolerance: SiteLease.durationMin / 2)
             isLeased = true
         } else if delegate?.leaseStatus != .notRequired {
             throw KeeperError.wrongState("the lease has expired")

@@ -103,7 +103,7 @@ package final class LeaseKeeper {
                 "no majority recorded this stop, so the nodes become read-only when the lease expires")
         }
         for (endpoint, reason) in await site.failures(
-            at: site.ownReachableNodes, { try await $0.watchdog.arm(until: expiry) })
+            at: site.ownReachableNodes, { try await $0.watchdog.enforce(expiry) })
         {
             logger.warning("cannot extend the lease of \(endpoint.name)", metadata: ["error": "\(reason)"])
         }

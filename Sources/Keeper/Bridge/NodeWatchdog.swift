@@ -12,11 +12,15 @@ final class NodeWatchdog {
     var expiry = ClusterCore.Instant.zero
     /// Why the last renewal failed; nil if it succeeded.
     private(set) var failure: String?
-    private let sessions: SQLPool
+    /// The expiry of the newest statement that was seen running.
+    private var confirmedExpiry = ClusterCore.Instant.zero
+    /// A session for each statement that is still sleeping.
+    private let sleepers: SQLPool
+    private let runner: SQLRunner
+    /// One renewal runs at a time.
     private var task: Task<Void, Never>?
     private var lastAttempt = ClusterCore.Instant.zero
 
-    /// A session for each statement that is still sleeping.
     static let renewalsPerLease = 4
     private static let deadline = Duration.seconds(2)
 
@@ -25,15 +29,17 @@ final class NodeWatchdog {
         let settings =
             "SET SESSION wsrep_on = OFF, sql_log_bin = 0, sql_mode = '', time_zone = '+00:00', "
             + "max_statement_time = 0, lock_wait_timeout = 1"
-        sessions = SQLPool(
-            login.configuration(host: host, port: port, initStatements: [settings]), size: Self.renewalsPerLease + 3,
-            queueMax: 2, deadline: Self.deadline, name: "lease-\(host):\(port)")
+        let configuration = login.configuration(host: host, port: port, initStatements: [settings])
+        let name = "lease-\(host):\(port)"
+        sleepers = SQLPool(configuration, size: Self.renewalsPerLease + 2, name: name)
+        runner = SQLRunner(configuration, deadline: Self.deadline, name: name)
     }
 
     /// Leaves the statements running on the node.
     func close() {
         task?.cancel()
-        sessions.close(interrupting: true)
+        sleepers.close(interrupting: true)
+        runner.close()
     }
 
     /// Renews in the background if the last renewal is older than `interval`, or failed.
@@ -41,15 +47,24 @@ final class NodeWatchdog {
         start(after: failure == nil ? interval : interval / 4) { try await $0.arm(until: expiry) }
     }
 
+    /// Returns when the node enforces `expiry`, or one that is at most `tolerance` earlier.
+    func enforce(_ expiry: ClusterCore.Instant, tolerance: Duration = .zero) async throws {
+        while let task { await task.value }
+        if failure == nil, confirmedExpiry + tolerance >= expiry { return }
+        start(after: .zero) { try await $0.arm(until: expiry) }
+        await task?.value
+        if let failure { throw KeeperError.wrongState(failure) }
+    }
+
     /// Ends the statements in the background, for a site that needs no lease any more.
     func disarm() {
         start(after: .seconds(1)) { watchdog in
-            try await watchdog.sessions.run { session throws(SQLError) in
+            try await watchdog.runner.run { session throws(SQLError) in
                 for id in try session.query("SELECT ID \(Self.running)").rows.compactMap({ $0[0] }) {
                     try session.query("KILL QUERY \(id)")
                 }
             }
-            watchdog.expiry = .zero
+            (watchdog.expiry, watchdog.confirmedExpiry) = (.zero, .zero)
         }
     }
 
@@ -62,39 +77,31 @@ final class NodeWatchdog {
                 failure = nil
             } catch {
                 failure = "\(error)"
-                sessions.reset(interrupting: true)
+                // The node may have restarted, or its connections may hang.
+                runner.abandon()
+                sleepers.reset(interrupting: true)
             }
             task = nil
         }
     }
 
-    /// Returns when the node enforces `newExpiry`.
-    func arm(until newExpiry: ClusterCore.Instant) async throws {
+    private func arm(until newExpiry: ClusterCore.Instant) async throws {
         // The expiry goes to the node in the node's own time, counted from an earlier reading of its clock. So a
         // statement that is delayed on its way does not extend the lease.
-        let clock = try await sessions.run { session throws(SQLError) in
-            try session.query("SELECT UNIX_TIMESTAMP(SYSDATE(6))").scalar ?? ""
-        }
+        let clock = try await runner.query("SELECT UNIX_TIMESTAMP(SYSDATE(6))").scalar ?? ""
         let milliseconds = Int(newExpiry.duration(since: Consensus.now) / .milliseconds(1))
         guard Double(clock) != nil, milliseconds > 0 else { throw KeeperError.wrongState("the lease has expired") }
         expiry = max(expiry, newExpiry)
-        let before = expiry
         let statement = Self.statement(issuedAt: clock, milliseconds: milliseconds)
         // Whether it started is checked below, and nobody waits for its end.
-        try sessions.enqueue { _ = try? $0.get().query(statement) }
+        try sleepers.enqueue { _ = try? $0.get().query(statement) }
         let limit = ContinuousClock.now + Self.deadline
-        while try await !isRunning(issuedAt: clock) {
+        repeat {
             guard ContinuousClock.now < limit else { throw KeeperError.wrongState("the lease statement did not start") }
-            try await Task.sleep(for: .milliseconds(20))
-        }
+            try await Task.sleep(for: .milliseconds(10))
+        } while try await runner.query("SELECT 1 \(Self.running) AND \(Self.issueTime) = '\(clock)'").scalar == nil
         // The newest statement overrides older ones, also those with a later expiry.
-        if expiry == before { expiry = newExpiry }
-    }
-
-    private func isRunning(issuedAt clock: String) async throws(SQLError) -> Bool {
-        try await sessions.run { session throws(SQLError) in
-            try session.query("SELECT 1 \(Self.running) AND \(Self.issueTime) = '\(clock)'").scalar != nil
-        }
+        (expiry, confirmedExpiry) = (newExpiry, newExpiry)
     }
 
     // MARK: The statements

@@ -184,8 +184,8 @@ public struct BridgeFaultInjector {
             // Conflicts make it fail, and stay in the export.
             let said = try Lab.run(Lab.agent, ["orphans", "apply", "--config", agent.configuration], expecting: nil)
                 .output
+            Lab.tell("\(agent.id): " + said.split(separator: "\n").suffix(3).joined(separator: " "))
             guard said.contains("wolfscale bridge reload") else { return }
-            Lab.tell("\(agent.id) is reloaded: \(said.suffix(300))")
             try Self.command(agent, "bridge", "reload", "--yes")
         }
     }
