@@ -71,7 +71,7 @@ let package = Package(
             name: "MariaDBWire",
             dependencies: [
                 "Channels", "ClusterCore", "CZlib", "Statements", nioCore, nioPosix, logging,
-                "Cryptography",
+                "Cryptography", "TLS",
             ],
             swiftSettings: strict),
         .target(name: "MariaDBClient", dependencies: ["CMariaDB"], swiftSettings: strict),
@@ -125,7 +125,7 @@ let package = Package(
             name: "Keeper",
             dependencies: [
                 "APIModel", "CLinux", "CZstd", "ClusterCore", "MariaDBClient", "MariaDBWire", "NodeRuntime", "Probes",
-                "ReplicatedLog", "Tables", "WANLink",
+                "ReplicatedLog", "TLS", "Tables", "WANLink",
             ], swiftSettings: strict),
 
         // What else a node does with its database. They do not import each other.
@@ -152,8 +152,9 @@ let package = Package(
         .target(
             name: "Agent",
             dependencies: [
-                "API", "APIModel", "Backups", "Channels", "ClusterCore", "Importer", "Keeper", "MariaDBClient",
-                "MariaDBWire", "NodeRuntime", "Probes", "Proxy", "ReplicatedLog", "Verification", "WANLink",
+                "API", "APIModel", "Backups", "Channels", "ClusterCore", "Cryptography", "Importer", "Keeper",
+                "MariaDBClient", "MariaDBWire", "NodeRuntime", "Probes", "Proxy", "ReplicatedLog", "TLS",
+                "Verification", "WANLink",
                 .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
                 .product(name: "UnixSignals", package: "swift-service-lifecycle"),
                 .product(name: "NIOHTTP1", package: "swift-nio"),

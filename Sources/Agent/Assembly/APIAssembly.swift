@@ -47,9 +47,12 @@ struct APIAssembly {
     /// Sessions of the application's account: queries that take long hold up no write.
     private func makePools() throws -> (writes: SQLPool, queries: SQLPool) {
         let database = configuration.database
-        let login = SQLConfiguration(
+        var login = SQLConfiguration(
             address: configuration.sqlAddress, user: database.user, password: try configuration.databasePassword(),
             database: database.database)
+        if configuration.replication.mode == .async, case .tcp = login.address {
+            login.tls = configuration.proxy.sqlTLS
+        }
         let writes = SQLPool(
             configuration.writing(login).trackingLastGTID(),
             size: database.poolSize, deadline: .milliseconds(configuration.api.writeTimeoutMs), name: "writes")

@@ -1,5 +1,6 @@
 import API
 import ClusterCore
+import Cryptography
 import Foundation
 import Keeper
 import Logging
@@ -9,6 +10,7 @@ import NIOPosix
 import NodeRuntime
 import Proxy
 import ReplicatedLog
+import TLS
 import WANLink
 
 /// Puts an agent together: its links and its log, then the node, then the proxy and the HTTP API, which talk to the node.
@@ -118,15 +120,32 @@ struct AgentAssembly {
             throw AgentError("relay.bind_address = \(configuration.relay.bindAddress) is not host:port")
         }
         let credentials = Credentials(user: "wolfscale_relay", password: identity.clusterSecret.prefix(16).hex)
+        var settings = BinlogServer.Configuration(
+            host: bind.host, port: bind.port, credentials: credentials,
+            serverID: 1024 + UInt32(identity.number.rawValue), logger: logger)
+        settings.tls = try relayTLS()
         do {
-            return try await BinlogServer.start(
-                BinlogServer.Configuration(
-                    host: bind.host, port: bind.port, credentials: credentials,
-                    serverID: 1024 + UInt32(identity.number.rawValue), logger: logger),
-                on: NodeLoop.eventLoop, delegate: relay
-            ).get()
+            return try await BinlogServer.start(settings, on: NodeLoop.eventLoop, delegate: relay).get()
         } catch {
             throw AgentError("the relay can't listen on \(bind): \(error); change relay.bind_address")
+        }
+    }
+
+    private func relayTLS() throws -> TLSContext? {
+        let relay = configuration.relay
+        guard relay.tls != .off else { return nil }
+        do {
+            let identity: TLSIdentity
+            if let certificate = relay.tlsCertificate, let key = relay.tlsPrivateKey {
+                identity = try TLSIdentity(certificateFile: certificate, keyFile: key)
+            } else {
+                let own = try CertificateAuthority.selfSigned(name: "wolfscale-relay")
+                identity = try TLSIdentity(chain: Certificate.all(inPEM: own.certificatePEM), keyPEM: own.keyPEM)
+            }
+            return try TLSContext(identity, trusting: .anybody, from: .v12)
+        } catch {
+            throw AgentError(
+                "the relay can't use its certificate: \(error); check relay.tls_certificate and relay.tls_private_key")
         }
     }
 }

@@ -17,8 +17,10 @@ struct ProxyAssembly {
     let logger: Logger
 
     func make(_ node: Node, _ readiness: Readiness) async throws -> MySQLProxy {
+        let hasOwnDatabase = configuration.node.role.hasDatabase && configuration.replication.mode == .quorum
+        let own = hasOwnDatabase ? try administration() : nil
         let accounts = ProxyAccounts(
-            try databases(), chosen: { [weak node] in await node?.databaseWithAccounts },
+            database: { [weak node] in if let own { own } else { await node?.chosenGaleraNode } },
             waitUntilApplied: { [weak node] in await node?.learnAccounts() },
             elsewhere: { [weak node] user in try await node?.context.leadersAccounts(named: user) ?? [] })
         var settings = try ProxySettings.make(configuration, number: node.context.identity.number.rawValue)
@@ -39,17 +41,6 @@ struct ProxyAssembly {
     }
 
     /// Where accounts are read, with the agent's own account or that of an attached server.
-    private func databases() throws -> [SQLConfiguration] {
-        guard configuration.node.role.hasDatabase else { return [] }
-        if configuration.replication.mode == .async {
-            let login = try BridgeAssembly.login(configuration)
-            return configuration.galera.endpoints.map {
-                login.configuration(host: $0.host, port: $0.port, initStatements: [])
-            }
-        }
-        return [try administration()]
-    }
-
     private func administration() throws -> SQLConfiguration {
         let database = configuration.database
         if database.managed {
@@ -67,8 +58,10 @@ struct ProxyAssembly {
 }
 
 extension Node {
-    /// Among those of ``ProxyAssembly/databases()``.
-    fileprivate var databaseWithAccounts: Int? { site == nil ? 0 : site?.bridge.site.choice.id?.index }
+    fileprivate var chosenGaleraNode: SQLConfiguration? {
+        guard let bridge = site?.bridge, let endpoint = bridge.site.chosen else { return nil }
+        return bridge.login(to: endpoint)
+    }
 
     /// An account made at the leader a moment ago is on its way to this node's database.
     fileprivate func learnAccounts() async {

@@ -2,35 +2,42 @@ import Foundation
 import MariaDBClient
 import NodeRuntime
 import Proxy
+import Synchronization
 
 /// Reads accounts from the local database for the proxy's logins.
 final class ProxyAccounts: ProxyAccountSource {
-    /// The databases that have the accounts, one or the nodes of a Galera cluster; none on a witness.
-    private let runners: [SQLRunner]
-    /// Which of them to ask now.
-    private let chosen: @Sendable () async -> Int?
+    /// The database to ask now: the local one, or a node of a Galera cluster. Nil if there is none.
+    private let database: @Sendable () async -> SQLConfiguration?
+    private let connected = Mutex<(database: SQLConfiguration, runner: SQLRunner)?>(nil)
     private let waitUntilApplied: @Sendable () async -> Void
     private let elsewhere: (@Sendable (_ user: String) async throws -> [AccountRow])?
 
     /// - Parameters:
-    ///   - databases: with an account that may read `mysql.global_priv`.
+    ///   - database: with an account that may read `mysql.global_priv`.
     ///   - waitUntilApplied: gives a database that follows another the time to learn of new accounts.
     ///   - elsewhere: asks another member.
     init(
-        _ databases: [SQLConfiguration], chosen: @escaping @Sendable () async -> Int? = { 0 },
+        database: @escaping @Sendable () async -> SQLConfiguration?,
         waitUntilApplied: @escaping @Sendable () async -> Void = {},
         elsewhere: (@Sendable (_ user: String) async throws -> [AccountRow])? = nil
     ) {
+        self.database = database
         self.elsewhere = elsewhere
-        self.chosen = chosen
         self.waitUntilApplied = waitUntilApplied
-        runners = databases.map { SQLRunner($0, deadline: .seconds(5), name: "proxy-accounts") }
     }
+
+    convenience init(_ database: SQLConfiguration) { self.init(database: { database }) }
 
     private var runner: SQLRunner? {
         get async {
-            guard let index = await chosen(), runners.indices.contains(index) else { return nil }
-            return runners[index]
+            guard let database = await database() else { return nil }
+            return connected.withLock { connected in
+                if let connected, connected.database == database { return connected.runner }
+                connected?.runner.close(interrupting: false)
+                let runner = SQLRunner(database, deadline: .seconds(5), name: "proxy-accounts")
+                connected = (database, runner)
+                return runner
+            }
         }
     }
 

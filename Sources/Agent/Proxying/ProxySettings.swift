@@ -33,6 +33,10 @@ enum ProxySettings {
         }
         settings.requiresTLS = proxy.tlsRequired
         settings.databaseTLS = try databaseTLS(proxy)
+        if configuration.replication.mode == .async, proxy.databaseTLS != .off {
+            // A bridge's tunnel ends at the other agent, which chooses the Galera node. So no host name can be checked.
+            settings.tunnelledDatabaseTLS = try DatabaseTLS(proxy.databaseTLSCA.map { .authority($0) } ?? .anybody)
+        }
         return settings
     }
 

@@ -18,7 +18,7 @@ package func runStandaloneProxy(configuration: Configuration) async throws {
     settings.resolvesLoopback = false
     let accounts = StandaloneAccounts(
         user: configuration.database.user, password: try configuration.databasePassword(),
-        tls: configuration.proxy.accountsTLS)
+        tls: configuration.proxy.sqlTLS)
     let readiness = Readiness(awaiting: configuration.standaloneAPI == nil ? [.proxy] : [.proxy, .api]) {
         SystemdNotifier.send("READY=1\nSTATUS=running")
     }
@@ -64,15 +64,4 @@ package func runStandaloneProxy(configuration: Configuration) async throws {
         configuration: .init(
             services: services, gracefulShutdownSignals: [.sigterm, .sigint], logger: logger))
     try await group.run()
-}
-
-extension Configuration.Proxy {
-    /// For reading accounts, as for clients' own connections.
-    var accountsTLS: SQLConfiguration.TLS? {
-        switch databaseTLS {
-        case .off: nil
-        case .required: SQLConfiguration.TLS(authorities: databaseTLSCA, verifiesServer: false)
-        case .verify: SQLConfiguration.TLS(authorities: databaseTLSCA, verifiesServer: true)
-        }
-    }
 }

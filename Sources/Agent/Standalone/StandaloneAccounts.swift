@@ -32,11 +32,10 @@ final class StandaloneAccounts: ProxyAccountSource {
             guard current?.address != address else { return }
             current = Source(
                 address: address,
-                accounts: ProxyAccounts([
+                accounts: ProxyAccounts(
                     SQLConfiguration(
                         address: .tcp(host: host, port: port), user: user, password: password, tls: tls,
-                        connectTimeout: .seconds(2), readTimeout: .seconds(5))
-                ]))
+                        connectTimeout: .seconds(2), readTimeout: .seconds(5))))
         }
     }
 

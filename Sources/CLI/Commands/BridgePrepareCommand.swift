@@ -32,9 +32,9 @@ extension BridgeCommand {
                 )
             }
             try makePassword(configuration)
+            let administrator = try SQLLogin(user: admin, password: adminPassword(), encryptedAs: configuration)
             let preparation = SitePreparation(
-                configuration: configuration, administrator: SQLLogin(user: admin, password: try adminPassword()),
-                number: number, say: Self.say)
+                configuration: configuration, administrator: administrator, number: number, say: Self.say)
             let outcome = try preparation.run()
             if let output {
                 try outcome.optionFile.write(toFile: output, atomically: true, encoding: .utf8)

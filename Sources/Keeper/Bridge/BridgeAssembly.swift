@@ -21,7 +21,8 @@ package struct BridgeAssembly {
     }
 
     package static func login(_ configuration: Configuration) throws -> SQLLogin {
-        SQLLogin(user: configuration.database.user, password: try configuration.databasePassword())
+        try SQLLogin(
+            user: configuration.database.user, password: configuration.databasePassword(), encryptedAs: configuration)
     }
 
     @NodeLoop
@@ -41,9 +42,9 @@ package struct BridgeAssembly {
         return BridgeDriver(
             site: GaleraSite(configuration, login: login, logger: logger),
             capture: BridgeCapture(consensus: consensus, configuration: configuration, logger: logger),
-            consensus: consensus, relay: relay, grant: RelayGrant(server: relayServer, address: address),
-            threads: threads,
-            settings: settings, logger: logger)
+            consensus: consensus, relay: relay,
+            grant: RelayGrant(server: relayServer, address: address, settings: configuration.relay),
+            threads: threads, settings: settings, logger: logger)
     }
 
     /// What the Galera nodes are told to connect to.

@@ -30,7 +30,7 @@ extension BridgeDriver {
             let options = directory + "/login.cnf"
             let text =
                 "[client]\nhost=\(host)\nport=\(port)\nprotocol=tcp\nuser=\(Self.quoted(login.user))\n"
-                + "password=\(Self.quoted(login.password ?? ""))\n"
+                + "password=\(Self.quoted(login.password ?? ""))\n" + login.tlsClientOptions
             guard
                 FileManager.default.createFile(
                     atPath: options, contents: Data(text.utf8), attributes: [.posixPermissions: 0o600])

@@ -1,5 +1,6 @@
 import ClusterCore
 import MariaDBClient
+import NodeRuntime
 import Probes
 
 /// The replica channel of the bridge at a Galera node, by SQL.
@@ -9,6 +10,16 @@ enum ChannelControl {
         var port: Int
         var user: String
         var password: String
+        var tls: Configuration.DatabaseTLS
+        /// A PEM file on the Galera node.
+        var authorities: String?
+
+        /// The options of `CHANGE MASTER`. All are explicit, because their defaults changed in MariaDB 11.4.
+        fileprivate func tlsOptions(_ session: SQLSession) throws(SQLError) -> String {
+            guard tls != .off else { return DatabaseControl.withoutTLS }
+            return "MASTER_SSL=1, MASTER_SSL_CA='\(try session.escape(authorities ?? ""))', "
+                + "MASTER_SSL_VERIFY_SERVER_CERT=\(tls == .verify ? 1 : 0)"
+        }
     }
 
     /// Ends and forgets the channel. Returns when it applies nothing any more.
@@ -38,7 +49,7 @@ enum ChannelControl {
                 CHANGE MASTER '\(name)' TO MASTER_HOST='\(try session.escape(primary.host))', \
                 MASTER_PORT=\(primary.port), MASTER_USER='\(primary.user)', MASTER_PASSWORD='\(primary.password)', \
                 MASTER_CONNECT_RETRY=1, MASTER_HEARTBEAT_PERIOD=1, MASTER_USE_GTID=slave_pos, \
-                \(DatabaseControl.withoutTLS)
+                \(try primary.tlsOptions(session))
                 """)
             try session.query("START SLAVE '\(name)'")
         }

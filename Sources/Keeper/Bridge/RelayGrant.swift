@@ -10,11 +10,13 @@ final class RelayGrant {
     let server: BinlogServer
     /// Where the Galera nodes reach the relay.
     private let address: PeerAddress
+    private let settings: Configuration.Relay
     private var count: UInt64 = 0
 
-    init(server: BinlogServer, address: PeerAddress) {
+    init(server: BinlogServer, address: PeerAddress, settings: Configuration.Relay) {
         self.server = server
         self.address = address
+        self.settings = settings
     }
 
     /// Ends what was granted: nobody can log in.
@@ -28,7 +30,8 @@ final class RelayGrant {
         revoke()
         let login = server.credentials
         return ChannelControl.Primary(
-            host: address.host, port: address.port, user: login.user, password: login.password)
+            host: address.host, port: address.port, user: login.user, password: login.password,
+            tls: settings.tls, authorities: settings.tlsCA)
     }
 
     private func makeCredentials() -> Credentials {

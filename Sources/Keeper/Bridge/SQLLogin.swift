@@ -2,32 +2,59 @@ import ClusterCore
 import Logging
 import MariaDBClient
 import MariaDBWire
+import NodeRuntime
+import TLS
 
-/// The account with which the agent logs in to Galera nodes.
+/// The account with which the agent logs in to Galera nodes, and how those connections are encrypted.
 package struct SQLLogin: Sendable {
     package var user: String
     package var password: String?
+    /// `proxy.database_tls` for libmariadb, and for the binlog capture.
+    private var tls: (sql: SQLConfiguration.TLS, capture: TLSContext)?
 
+    /// A login without TLS.
     package init(user: String, password: String? = nil) {
         self.user = user
         self.password = password
     }
 
+    /// A login with the TLS that `proxy.database_tls` asks for.
+    package init(user: String, password: String?, encryptedAs configuration: Configuration) throws {
+        self.init(user: user, password: password)
+        guard let sql = configuration.proxy.sqlTLS else { return }
+        let authorities = sql.authorities.map { Authorities.path($0) }
+        var trust = TLSContext.Trust.anybody
+        if let authorities { trust = .signed(by: authorities) }
+        if sql.verifiesServer { trust = .signedForHost(by: authorities ?? .system()) }
+        do { tls = (sql, try TLSContext(nil, trusting: trust, from: .v12)) } catch {
+            throw AgentError("cannot set up TLS to the Galera nodes: \(error); check proxy.database_tls_ca")
+        }
+    }
+
+    /// The same TLS as lines of an option file, for MariaDB's client programs.
+    var tlsClientOptions: String {
+        guard let sql = tls?.sql else { return "" }
+        return "ssl\nssl-verify-server-cert=\(sql.verifiesServer ? 1 : 0)\n"
+            + (sql.authorities.map { "ssl-ca=\"\($0)\"\n" } ?? "")
+    }
+
     package func configuration(host: String, port: Int, initStatements: [String]) -> SQLConfiguration {
         SQLConfiguration(
-            address: .tcp(host: host, port: port), user: user, password: password, connectTimeout: .seconds(1),
-            initStatements: initStatements)
+            address: .tcp(host: host, port: port), user: user, password: password, tls: tls?.sql,
+            connectTimeout: .seconds(1), initStatements: initStatements)
     }
 
     /// How to read a node's binlog as the replica `serverID`, from the transaction after `start`.
     func binlogSource(
         host: String, port: Int, serverID: UInt32, start: GTIDPosition, fragmentBytesMax: Int, logger: Logger
     ) -> BinlogSource.Configuration {
-        BinlogSource.Configuration(
+        var source = BinlogSource.Configuration(
             address: .tcp(host: host, port: port), credentials: Credentials(user: user, password: password ?? ""),
             serverID: serverID, start: start, semiSync: false, fragmentBytesMax: fragmentBytesMax,
             heartbeat: .milliseconds(500),
             // A firewall may have dropped the connection. Finding the start in a large file takes a while.
             silenceMax: .seconds(60), connectTimeout: .seconds(3), logger: logger)
+        source.tls = tls?.capture
+        return source
     }
 }

@@ -25,6 +25,14 @@ extension SQLSession {
             mysql_close(handle)
             throw error
         }
+        // Unless it verifies the certificate, libmariadb falls back to plain text when the server offers no TLS.
+        guard configuration.tls == nil || mysql_get_ssl_cipher(handle) != nil else {
+            mysql_close(handle)
+            throw SQLError(
+                kind: .connect, errno: UInt32(CR_SSL_CONNECTION_ERROR),
+                message: "\(configuration.user)@\(configuration.address): TLS is required, but the server offers none; "
+                    + "give it the options ssl_cert and ssl_key")
+        }
         return handle
     }
 

@@ -3,6 +3,7 @@ import ClusterCore
 import Logging
 import NIOCore
 import NIOPosix
+import TLS
 
 /// What a ``BinlogServer`` tells its owner; always on the server's event loop.
 public protocol BinlogServerDelegate: AnyObject, Sendable {
@@ -30,6 +31,8 @@ public final class BinlogServer: @unchecked Sendable {  // all state is confined
         public var port: Int
         /// What replicas log in with: CHANGE MASTER TO MASTER_USER, MASTER_PASSWORD.
         public var credentials: Credentials
+        /// If set, replicas must use TLS: CHANGE MASTER TO MASTER_SSL=1.
+        public var tls: TLSContext?
         /// The agent's own, unlike that of every replica.
         public var serverID: UInt32
         /// What replicas are told; its major version must be 10 or higher for them to use GTIDs.

@@ -1,6 +1,7 @@
 import ClusterCore
 import Logging
 import NIOCore
+import TLS
 
 #if canImport(Glibc)
     import Glibc
@@ -36,7 +37,8 @@ final class ReplicaConnection: ChannelInboundHandler {
         let configuration = server.configuration
         state = .login(
             ServerLogin(
-                server.credentials, serverVersion: configuration.serverVersion, connectionID: connectionID))
+                server.credentials, serverVersion: configuration.serverVersion, connectionID: connectionID,
+                requiresTLS: configuration.tls != nil))
     }
 
     func close() { channel.close(promise: nil) }
@@ -81,7 +83,14 @@ final class ReplicaConnection: ChannelInboundHandler {
         server.delegate?.binlogServer(server, closed: session)
     }
 
-    func errorCaught(context: ChannelHandlerContext, error: any Error) { close() }
+    func errorCaught(context: ChannelHandlerContext, error: any Error) {
+        if error is TLSError, case .login = state {
+            server.configuration.logger.warning(
+                "the TLS handshake of a replica with the relay failed: \(error). Check relay.tls_certificate and relay.tls_ca"
+            )
+        }
+        close()
+    }
 
     private func receive(_ packet: Packet) throws(WireError) {
         switch state {
@@ -103,6 +112,7 @@ final class ReplicaConnection: ChannelInboundHandler {
     private func continueLogin(_ step: ServerLogin.Step, after sequence: UInt8) throws(WireError) {
         switch step {
         case .send(let payload): send([payload], after: sequence)
+        case .encrypt: beginTLS()
         case .accepted:
             state = .commands(ReplicaCommands(serverID: server.configuration.serverID))
             sendOK(after: sequence)
@@ -113,6 +123,19 @@ final class ReplicaConnection: ChannelInboundHandler {
             sendError(error, after: sequence)
             close()
         }
+    }
+
+    private func beginTLS() {
+        guard let context = server.configuration.tls else { return close() }
+        // Bytes that followed the request belong to the TLS handshake. They must not be read as packets.
+        let rest = inbound
+        inbound = ByteBuffer()
+        let pipeline = channel.pipeline
+        do { try pipeline.syncOperations.addHandler(TLSHandler(accepting: context), position: .first) } catch {
+            server.configuration.logger.warning("the relay cannot begin TLS: \(error)")
+            return close()
+        }
+        if rest.readableBytes > 0 { pipeline.fireChannelRead(rest) }
     }
 
     private func answer(_ reply: ReplicaCommands.Reply, after sequence: UInt8) {

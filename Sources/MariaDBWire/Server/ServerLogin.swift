@@ -5,32 +5,48 @@ struct ServerLogin {
     enum Step: Equatable {
         /// Send this payload, the client answers.
         case send(ByteBuffer)
+        /// Begin TLS. The client logs in inside it.
+        case encrypt
         case accepted
         case refused(ServerError)
     }
     private enum State {
+        case awaitingTLS
         case greeted
         case switched(user: String)
     }
 
     let credentials: Credentials
     let greeting: HandshakeV10
-    private var state = State.greeted
+    private var state: State
 
-    init(_ credentials: Credentials, serverVersion: String, connectionID: UInt32) {
+    /// A request for TLS is a handshake response that ends before the user name.
+    private static let tlsRequestBytes = 32
+
+    init(_ credentials: Credentials, serverVersion: String, connectionID: UInt32, requiresTLS: Bool = false) {
         self.credentials = credentials
+        state = requiresTLS ? .awaitingTLS : .greeted
+        let capabilities: Capabilities = [
+            .longPassword, .connectWithDatabase, .protocol41, .transactions, .secureConnection,
+            .pluginAuthentication, .connectAttributes, .lengthEncodedAuthentication,
+        ]
         greeting = HandshakeV10(
             // With this prefix a client takes the rest for the version, whatever its age.
             serverVersion: "5.5.5-" + serverVersion, connectionID: connectionID, salt: NativePassword.makeSalt(),
-            capabilities: [
-                .longPassword, .connectWithDatabase, .protocol41, .transactions, .secureConnection,
-                .pluginAuthentication, .connectAttributes, .lengthEncodedAuthentication,
-            ],
-            plugin: NativePassword.plugin)
+            capabilities: requiresTLS ? capabilities.union(.tls) : capabilities, plugin: NativePassword.plugin)
     }
 
     mutating func receive(_ payload: ByteBuffer) throws(WireError) -> Step {
         switch state {
+        case .awaitingTLS:
+            let flags = payload.getInteger(at: payload.readerIndex, endianness: .little, as: UInt32.self) ?? 0
+            guard payload.readableBytes == Self.tlsRequestBytes, Capabilities(rawValue: UInt64(flags)).contains(.tls)
+            else {
+                return .refused(
+                    ServerError(code: 3159, sqlState: "HY000", message: "The relay requires TLS (relay.tls)"))
+            }
+            state = .greeted
+            return .encrypt
         case .greeted:
             let response = try HandshakeResponse(payload)
             guard response.plugin == nil || response.plugin == NativePassword.plugin else {

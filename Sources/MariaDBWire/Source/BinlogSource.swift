@@ -2,6 +2,7 @@ import ClusterCore
 import Logging
 import NIOCore
 import NIOPosix
+import TLS
 
 /// What a ``BinlogSource`` tells its owner; always on the source's event loop.
 public protocol BinlogSourceDelegate: AnyObject, Sendable {
@@ -25,6 +26,8 @@ public final class BinlogSource: @unchecked Sendable {  // all state is confined
     public struct Configuration: Sendable {
         public var address: ServerAddress
         public var credentials: Credentials
+        /// Encrypts the connection, without a fallback to plain text; nil for no TLS.
+        public var tls: TLSContext?
         /// Unlike the server's own and unlike that of any other replica of it, which it would replace.
         public var serverID: UInt32
         /// The stream begins after these transactions; empty means at the first that the server still has.
@@ -92,7 +95,7 @@ public final class BinlogSource: @unchecked Sendable {  // all state is confined
         eventLoop = channel.eventLoop
         lastRead = channel.eventLoop.now
         established = channel.eventLoop.makePromise()
-        handshake = .login(ClientLogin(configuration.credentials))
+        handshake = .login(ClientLogin(configuration.credentials, usesTLS: configuration.tls != nil))
         stream = DumpStream(
             semiSync: configuration.semiSync, fragmentBytesMax: configuration.fragmentBytesMax,
             allocator: channel.allocator)

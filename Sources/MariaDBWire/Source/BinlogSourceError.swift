@@ -5,6 +5,8 @@ public struct BinlogSourceError: Error, Sendable, Equatable, CustomStringConvert
         case cannotConnect
         /// The server took the connection and did not answer in time, or fell silent later.
         case timedOut
+        /// The server offers no TLS, or its certificate is not trusted.
+        case tlsFailed
         /// The server refused the login (errno 1045 and its like).
         case authenticationRefused
         /// The account uses an authentication method that this client does not speak.
@@ -60,6 +62,7 @@ public struct BinlogSourceError: Error, Sendable, Equatable, CustomStringConvert
         switch code {
         case .cannotConnect: "Check that mariadbd runs and listens at this address"
         case .timedOut: "Check the server's load and the network to it; connecting again is safe"
+        case .tlsFailed: "Check the server's ssl_cert and ssl_key, and proxy.database_tls_ca"
         case .authenticationRefused: "Check the account, its password and the host it may log in from"
         case .authenticationUnsupported:
             "Let the account log in with mysql_native_password, or over the socket with unix_socket"

@@ -1,4 +1,5 @@
 import NIOCore
+import TLS
 
 /// Hands the channel's events to the source.
 final class BinlogSourceHandler: ChannelInboundHandler {
@@ -20,7 +21,8 @@ final class BinlogSourceHandler: ChannelInboundHandler {
     }
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
         source.deliver()
-        source.end(BinlogSourceError(.disconnected, "the connection failed: \(error)"))
+        let code: BinlogSourceError.Code = error is TLSError && !source.isEstablished ? .tlsFailed : .disconnected
+        source.end(BinlogSourceError(code, "the connection failed: \(error)"))
     }
 }
 
@@ -69,6 +71,11 @@ extension BinlogSource {
             case .send(let payload, let sequence):
                 handshake = .login(login)
                 send(payload, sequence: sequence)
+            case .encrypt(let request, let response, let sequence):
+                handshake = .login(login)
+                send(request, sequence: sequence)
+                try beginTLS()
+                send(response, sequence: sequence &+ 1)
             case .loggedIn(let id):
                 connectionID = id
                 let replication = DumpHandshake(
@@ -91,6 +98,24 @@ extension BinlogSource {
             }
         case nil: break
         }
+    }
+
+    /// What is written from now on waits for the TLS handshake.
+    private func beginTLS() throws(BinlogSourceError) {
+        // A server sends nothing between its greeting and the handshake. Such bytes would pass for encrypted ones.
+        guard let context = configuration.tls, inbound.readableBytes == 0 else {
+            throw BinlogSourceError(.protocolViolation, "unexpected bytes before the TLS handshake")
+        }
+        var name: String?
+        // The handler compares an IP address with that of the connection.
+        if case .tcp(let host, let port) = configuration.address,
+            (try? SocketAddress(ipAddress: host, port: port)) == nil
+        {
+            name = host
+        }
+        do {
+            try channel.pipeline.syncOperations.addHandler(TLSHandler(dialling: name, with: context), position: .first)
+        } catch { throw BinlogSourceError(.tlsFailed, "cannot begin TLS: \(error)") }
     }
 
     private func send(_ payload: ByteBuffer, sequence: UInt8) {

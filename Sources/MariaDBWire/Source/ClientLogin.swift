@@ -5,6 +5,8 @@ struct ClientLogin {
     enum Step: Equatable {
         /// Send this payload with this sequence number.
         case send(ByteBuffer, sequence: UInt8)
+        /// Send `request` in plain text with this sequence number, begin TLS, and send `response` with the next one.
+        case encrypt(request: ByteBuffer, response: ByteBuffer, sequence: UInt8)
         case loggedIn(connectionID: UInt32)
     }
     private enum State {
@@ -13,10 +15,14 @@ struct ClientLogin {
     }
 
     private let credentials: Credentials
+    private let usesTLS: Bool
     private var state = State.greeting
     private var connectionID: UInt32 = 0
 
-    init(_ credentials: Credentials) { self.credentials = credentials }
+    init(_ credentials: Credentials, usesTLS: Bool = false) {
+        self.credentials = credentials
+        self.usesTLS = usesTLS
+    }
 
     mutating func receive(_ packet: Packet) throws(BinlogSourceError) -> Step {
         switch state {
@@ -33,10 +39,13 @@ struct ClientLogin {
         guard greeting.capabilities.isSuperset(of: [.protocol41, .pluginAuthentication]) else {
             throw BinlogSourceError(.protocolViolation, "\(greeting.serverVersion) is too old a server")
         }
+        guard !usesTLS || greeting.capabilities.contains(.tls) else {
+            throw BinlogSourceError(.tlsFailed, "the server offers no TLS")
+        }
         connectionID = greeting.connectionID
         state = .result
         let isNative = greeting.plugin == NativePassword.plugin
-        let response = HandshakeResponse(
+        var response = HandshakeResponse(
             capabilities: [
                 .longPassword, .protocol41, .transactions, .secureConnection, .pluginAuthentication,
                 .lengthEncodedAuthentication,
@@ -44,9 +53,13 @@ struct ClientLogin {
             user: credentials.user,
             authentication: isNative ? NativePassword.reply(password: credentials.password, salt: greeting.salt) : [],
             plugin: NativePassword.plugin)
+        if usesTLS { response.capabilities = response.capabilities.union(.tls) }
         var payload = ByteBuffer()
         response.write(to: &payload)
-        return .send(payload, sequence: packet.sequence &+ 1)
+        guard usesTLS else { return .send(payload, sequence: packet.sequence &+ 1) }
+        var request = ByteBuffer()
+        response.writeTLSRequest(to: &request)
+        return .encrypt(request: request, response: payload, sequence: packet.sequence &+ 1)
     }
 
     private func handleResult(_ packet: Packet) throws(BinlogSourceError) -> Step {

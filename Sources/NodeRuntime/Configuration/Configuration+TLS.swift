@@ -1,4 +1,5 @@
 import Foundation
+import MariaDBClient
 import WANLink
 
 /// Where the files for TLS between the members lie.
@@ -20,6 +21,17 @@ package struct TLSFiles: Sendable, Equatable {
         ca = folder + "/ca.pem"
         certificate = folder + "/node.pem"
         privateKey = folder + "/node.key"
+    }
+}
+
+extension Configuration.Proxy {
+    /// `proxy.database_tls` for the agent's own SQL sessions.
+    package var sqlTLS: SQLConfiguration.TLS? {
+        switch databaseTLS {
+        case .off: nil
+        case .required: SQLConfiguration.TLS(authorities: databaseTLSCA, verifiesServer: false)
+        case .verify: SQLConfiguration.TLS(authorities: databaseTLSCA, verifiesServer: true)
+        }
     }
 }
 

@@ -113,6 +113,11 @@ package struct Configuration: Sendable, Equatable {
     package struct Relay: Sendable, Equatable {
         package var bindAddress = "127.0.0.1:0"
         package var advertiseAddress: String?
+        package var tls = DatabaseTLS.off
+        package var tlsCertificate: String?
+        package var tlsPrivateKey: String?
+        /// A path on the Galera nodes, not on the agent's host.
+        package var tlsCA: String?
     }
 
     package struct Galera: Sendable, Equatable {

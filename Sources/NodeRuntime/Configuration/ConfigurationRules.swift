@@ -18,11 +18,12 @@ enum ConfigurationRules {
         if !configuration.given.contains("database.managed") {
             configuration.database.managed = configuration.replication.mode == .quorum
         }
+        settleRelayTLS(&configuration)
         if use == .proxy { return proxy(configuration) + api(configuration) + standalone(configuration) }
         return node(configuration) + api(configuration) + database(configuration) + cluster(configuration)
             + network(configuration)
             + proxy(configuration)
-            + bridge(configuration)
+            + bridge(configuration) + relayTLS(configuration)
             + backup(configuration)
     }
 

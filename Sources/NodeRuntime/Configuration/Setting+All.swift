@@ -183,6 +183,21 @@ extension Setting {
         .text(
             "relay", "advertise_address", \.relay.advertiseAddress, kind: .address(anyPort: false),
             example: "\"bridge-a.example.com:7656\"", "How Galera nodes reach relay.bind_address."),
+        .choice(
+            "relay", "tls", \.relay.tls,
+            "TLS for a bridge's replica channel. required: encrypted; verify: the Galera nodes also check the certificate. If not given, required with proxy.database_tls."
+        ),
+        .text(
+            "relay", "tls_certificate", \.relay.tlsCertificate, kind: .path, example: "\"/etc/wolfscale/relay.pem\"",
+            "A PEM file: the relay's certificate, then those that signed it. If not given, the agent makes a certificate."
+        ),
+        .text(
+            "relay", "tls_private_key", \.relay.tlsPrivateKey, kind: .path, example: "\"/etc/wolfscale/relay.key\"",
+            "The key of this certificate."),
+        .text(
+            "relay", "tls_ca", \.relay.tlsCA, kind: .path, example: "\"/etc/mysql/ca.pem\"",
+            "A PEM file on each Galera node: the authorities that sign the relay's certificate. If not given, verify uses the node's system authorities."
+        ),
     ]
 
     private static let galera: [Setting] = [
@@ -260,7 +275,7 @@ extension Setting {
         .boolean("proxy", "tls_required", \.proxy.tlsRequired, "true: clients without TLS are refused."),
         .choice(
             "proxy", "database_tls", \.proxy.databaseTLS,
-            "TLS to the databases. required: encrypted; verify: encrypted, and the certificate is checked. Not for tunnels."
+            "TLS to the databases. required: encrypted; verify: encrypted, and the certificate is checked. On a bridge, for all connections to Galera nodes; elsewhere, not for tunnels."
         ),
         .text(
             "proxy", "database_tls_ca", \.proxy.databaseTLSCA, kind: .path,

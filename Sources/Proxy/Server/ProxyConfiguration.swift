@@ -36,6 +36,8 @@ public struct ProxyConfiguration: Sendable {
     public var requiresTLS = false
     /// For connections to databases, those through tunnels excepted; nil: without TLS.
     public var databaseTLS: DatabaseTLS?
+    /// TLS inside tunnels, for databases that are not on the host where the tunnel ends.
+    public var tunnelledDatabaseTLS: DatabaseTLS?
     /// The member's number; makes connection ids differ between proxies.
     public var number: UInt16
 
@@ -45,11 +47,10 @@ public struct ProxyConfiguration: Sendable {
         self.number = number
     }
 
-    /// Tunnels are encrypted already, as the cluster says.
     func tls(to address: BackendAddress) -> DatabaseTLS? {
         switch address {
         case .tcp, .local: databaseTLS
-        case .member: nil
+        case .member: tunnelledDatabaseTLS
         }
     }
 

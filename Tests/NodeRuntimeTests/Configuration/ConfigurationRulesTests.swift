@@ -38,6 +38,29 @@ import Testing
         #expect(found.contains { $0.contains(reason) }, "\(found)")
     }
 
+    private static let bridge =
+        "[node]\nid = \"a\"\n[replication]\nmode = \"async\"\n[[galera.endpoint]]\nhost = \"127.0.0.1\"\n"
+
+    @Test(arguments: [
+        ("[node]\nid = \"a\"\n", "tls = \"required\"", "for Galera bridges only"),
+        (bridge, "tls = \"verify\"", "cannot verify a certificate that the agent makes"),
+        (bridge, "tls = \"required\"\ntls_certificate = \"c.pem\"", "give both, or neither"),
+        (bridge, "tls_ca = \"/ca.pem\"", "relay.tls_ca is of use with"),
+    ])
+    func relayTLSThatCannotWorkIsRefused(base: String, relay: String, reason: String) {
+        let found = ConfigurationReaderTests.problems(base + "[relay]\n\(relay)\n")
+        #expect(found.contains { $0.contains(reason) }, "\(found)")
+    }
+
+    @Test func aBridgeWithDatabaseTLSEncryptsItsRelayByDefault() throws {
+        let secured = "[proxy]\ndatabase_tls = \"verify\"\n"
+        #expect(try ConfigurationReader.read(text: Self.bridge).relay.tls == .off)
+        #expect(try ConfigurationReader.read(text: Self.bridge + secured).relay.tls == .required)
+        #expect(
+            try ConfigurationReader.read(text: Self.bridge + secured + "[relay]\ntls = \"off\"\n").relay.tls == .off)
+        #expect(try read(secured).relay.tls == .off)
+    }
+
     @Test func anAPIThatCanBeOverheardIsWarnedOf() throws {
         let open = try read("[api]\nbind_address = \"0.0.0.0:8080\"\n")
         #expect(open.warnings.contains { $0.contains("the HTTP API on 0.0.0.0:8080 is not encrypted") })
