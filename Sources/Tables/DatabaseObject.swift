@@ -11,6 +11,16 @@ package struct DatabaseObject: Codable, Equatable, Sendable {
     package var settings: [String] = []
     /// Whose account or grant it is.
     package var user: String?
+    /// The `character_set_client` with which it was created.
+    var characterSet: String?
+    /// Set if its database had another collation when it was created.
+    var databaseCollation: DatabaseCollation?
+
+    struct DatabaseCollation: Codable, Equatable, Sendable {
+        var schema: String
+        var atCreation: String
+        var current: String
+    }
 
     package init(name: String, statement: String, settings: [String] = [], user: String? = nil) {
         self.name = name
@@ -40,10 +50,7 @@ package struct ObjectWriter {
         while !open.isEmpty {
             var failures: [(item: DatabaseObject, error: SQLError)] = []
             for item in open {
-                do throws(SQLError) {
-                    for setting in item.settings { try cluster.query(setting) }
-                    try cluster.query(item.statement)
-                } catch {
+                do throws(SQLError) { try create(item) } catch {
                     guard error.kind == .server, error.errno != Self.readOnly else { throw error }
                     if error.errno != Self.eventExists { failures.append((item, error)) }
                 }
@@ -55,6 +62,42 @@ package struct ObjectWriter {
             open = failures.map(\.item)
         }
     }
+
+    /// Stored programs record the collation of their database, and use it for their variables.
+    private func create(_ item: DatabaseObject) throws(SQLError) {
+        guard let collation = item.databaseCollation else { return try execute(item) }
+        let alter = "ALTER DATABASE \(SQLSession.quoted(collation.schema)) COLLATE "
+        try cluster.query(alter + SQLSession.quoted(collation.atCreation))
+        let restore = alter + SQLSession.quoted(collation.current)
+        do throws(SQLError) { try execute(item) } catch {
+            if !cluster.isLost { try cluster.query(restore) }
+            throw error
+        }
+        try cluster.query(restore)
+    }
+
+    private func execute(_ item: DatabaseObject) throws(SQLError) {
+        for setting in item.settings { try cluster.query(setting) }
+        guard let name = item.characterSet, name != "utf8mb4" else {
+            try cluster.query(item.statement)
+            return
+        }
+        var bytes = Array(item.statement.utf8)
+        let characterSet = SQLSession.quoted(name)
+        if !name.hasPrefix("utf8"), name != "binary", bytes.contains(where: { $0 >= 128 }) {
+            try cluster.stream("SELECT CAST(CONVERT(_utf8mb4 X'\(bytes.hex)' USING \(characterSet)) AS BINARY)") {
+                row in
+                if let converted = row.bytes(0) { bytes = Array(converted) }
+            }
+        }
+        try cluster.query("SET SESSION character_set_client = \(characterSet)")
+        let restore = "SET SESSION character_set_client = utf8mb4"
+        do throws(SQLError) { try cluster.query(bytes: bytes) } catch {
+            if !cluster.isLost { try cluster.query(restore) }
+            throw error
+        }
+        try cluster.query(restore)
+    }
 }
 
 /// Reads the objects of a server.
@@ -64,6 +107,8 @@ package struct ObjectReader {
     package let note: (_ name: String, _ error: SQLError) -> Void
     /// Whether accounts that exist where the objects go are made anew.
     package var replacesAccounts = false
+    /// Whether programs keep the database collation that they were created with. The writer then alters the database for a moment.
+    package var keepsDatabaseCollations = false
 
     package init(
         source: SQLSession, includes: @escaping (_ schema: String) -> Bool,
@@ -120,7 +165,14 @@ package struct ObjectReader {
                 if let collation = shown["collation_connection"] {
                     settings.append("SET SESSION collation_connection = '\(collation)'")
                 }
-                items.append(DatabaseObject(name: label, statement: statement, settings: settings))
+                var item = DatabaseObject(name: label, statement: statement, settings: settings)
+                item.characterSet = shown["character_set_client"]
+                if keepsDatabaseCollations, let old = shown["Database Collation"],
+                    let current = try source.query("SELECT @@collation_database").scalar, current != old
+                {
+                    item.databaseCollation = .init(schema: schema, atCreation: old, current: current)
+                }
+                items.append(item)
             } catch {
                 guard error.kind == .server else { throw error }
                 note(label, error)

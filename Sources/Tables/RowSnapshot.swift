@@ -10,7 +10,7 @@ package final class RowSnapshot: Sendable {
     package init(_ login: SQLConfiguration) async throws(SQLError) {
         var login = login
         login.initStatements += [
-            "SET SESSION time_zone = '+00:00', sql_mode = ''",
+            SessionDefaults.statement,
             "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ",
         ]
         let runner = SQLRunner(login, deadline: .seconds(60), name: "snapshot", keepsTransactions: true)
@@ -18,7 +18,7 @@ package final class RowSnapshot: Sendable {
             position = try await runner.run { session throws(SQLError) in
                 try session.query("START TRANSACTION WITH CONSISTENT SNAPSHOT")
                 try session.query("SET @wolfscale_snapshot = 1")
-                guard let position = try Self.position(of: session) else {
+                guard let position = try Self.position(of: session, mayRaisePacketLimit: true) else {
                     throw SQLError(kind: .client, message: "the server does not say where its binary log stands")
                 }
                 return position
@@ -47,13 +47,25 @@ package final class RowSnapshot: Sendable {
     }
 
     /// Where in the binary log a session stands that has begun a transaction with a consistent snapshot.
-    package static func position(of session: SQLSession) throws(SQLError) -> GTIDPosition? {
+    ///
+    /// - Parameter mayRaisePacketLimit: Whether a ``LargePacketSession`` may be used. `BINLOG_GTID_POS` returns NULL if the file holds
+    ///   an event above the session's `max_allowed_packet`.
+    package static func position(of session: SQLSession, mayRaisePacketLimit: Bool = false) throws(SQLError)
+        -> GTIDPosition?
+    {
         var values: [String: String] = [:]
         for row in try session.query("SHOW STATUS LIKE 'binlog_snapshot_%'").rows {
             if let name = row[0]?.lowercased() { values[name] = row[1] }
         }
         guard let file = values["binlog_snapshot_file"], let offset = values["binlog_snapshot_position"], !file.isEmpty
         else { return nil }
-        return try session.query("SELECT BINLOG_GTID_POS('\(file)', \(offset))").scalar.flatMap { GTIDPosition($0) }
+        let query = "SELECT BINLOG_GTID_POS('\(file)', \(offset))"
+        if let text = try session.query(query).scalar { return GTIDPosition(text) }
+        guard mayRaisePacketLimit else { return nil }
+        var login = session.configuration
+        login.initStatements = [SessionDefaults.statement]
+        let larger = try LargePacketSession.open(login)
+        defer { larger.close() }
+        return try larger.query(query).scalar.flatMap { GTIDPosition($0) }
     }
 }

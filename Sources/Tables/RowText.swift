@@ -14,6 +14,8 @@ struct RowText {
             self =
                 switch dataType.lowercased() {
                 case "tinyint", "smallint", "mediumint", "int", "bigint", "decimal", "float", "double", "year": .number
+                // ``TableRows`` reads their numeric values.
+                case "enum", "set": .number
                 case "uuid", "inet4", "inet6": .ascii
                 default: .text
                 }
@@ -67,6 +69,37 @@ struct RowText {
             }
         }
         statement.append(UInt8(ascii: ")"))
+    }
+
+    /// Splits a statement of ``take()`` at the row boundary that is nearest to its middle.
+    /// - Returns: nil if it has only one row.
+    static func halves(of statement: [UInt8]) -> ([UInt8], [UInt8])? {
+        let middle = statement.count / 2
+        var quote: UInt8?
+        var lists = 0
+        var firstRow = 0
+        var cut: Int?
+        var index = 0
+        while index < statement.count {
+            let byte = statement[index]
+            if let open = quote {
+                if byte == open { quote = nil }
+                if open == UInt8(ascii: "'"), byte == UInt8(ascii: "\\") { index += 1 }
+            } else if byte == UInt8(ascii: "'") || byte == UInt8(ascii: "`") {
+                quote = byte
+            } else if byte == UInt8(ascii: "(") {
+                // The first list has the column names.
+                lists += 1
+                if lists == 2 { firstRow = index }
+                if lists > 2 {
+                    if cut.map({ abs(index - middle) < abs($0 - middle) }) ?? true { cut = index }
+                    if index >= middle { break }
+                }
+            }
+            index += 1
+        }
+        guard let cut else { return nil }
+        return (Array(statement[..<(cut - 1)]), Array(statement[..<firstRow]) + statement[cut...])
     }
 
     private mutating func quote(_ value: UnsafeRawBufferPointer) {

@@ -4,7 +4,10 @@ import MariaDBClient
 package enum ServerOwned {
     private static let databases: Set = ["mysql", "sys", "information_schema", "performance_schema"]
 
-    package static func isDatabase(_ name: String) -> Bool { databases.contains(name.lowercased()) }
+    /// The server lists other folders of its data directory, such as `lost+found`, with the prefix `#mysql50#`.
+    package static func isDatabase(_ name: String) -> Bool {
+        databases.contains(name.lowercased()) || name.hasPrefix("#mysql50#")
+    }
 
     package static func isAccount(user: String, host: String) -> Bool {
         switch user.lowercased() {
@@ -13,6 +16,11 @@ package enum ServerOwned {
         case "wolfscale_agent", "wolfscale_import", "public": true
         default: false
         }
+    }
+
+    /// The same without the role `PUBLIC`, whose privileges belong to the applications.
+    package static func isLocalAccount(user: String, host: String) -> Bool {
+        user.lowercased() != "public" && isAccount(user: user, host: host)
     }
 }
 

@@ -15,8 +15,7 @@ package struct TableRows {
 
     /// For the session that reads. Texts stay in their own character sets.
     package static let settings = [
-        "SET SESSION time_zone = '+00:00', sql_mode = '', wait_timeout = 2000000, net_write_timeout = 86400",
-        "SET SESSION character_set_results = binary",
+        SessionDefaults.statement, "SET SESSION net_write_timeout = 86400, character_set_results = binary",
     ]
 
     private var quoted: String { SQLSession.quoted(schema) + "." + SQLSession.quoted(name) }
@@ -37,8 +36,15 @@ package struct TableRows {
             columns += ["row_start", "row_end"].map { (name: $0, type: "timestamp", isPeriod: true) }
         }
         guard !columns.isEmpty else { return }
-        // FLOAT would come with six digits.
-        let selected = columns.map { $0.type == "float" ? "CAST(\($0.name) AS DOUBLE)" : $0.name }
+        let selected = columns.map { column in
+            switch column.type {
+            // FLOAT would come with six digits.
+            case "float": "CAST(\(column.name) AS DOUBLE)"
+            // As text, an invalid value cannot be told from the member ''.
+            case "enum", "set": "CAST(\(column.name) AS UNSIGNED)"
+            default: column.name
+            }
+        }
         var text = RowText(
             into: target, columns: columns.map(\.name), kinds: columns.map { RowText.Kind(dataType: $0.type) })
         var failure: (any Error)?

@@ -23,8 +23,11 @@ struct SiteCopyBeginning: Codable, Equatable, Sendable {
     var position: GTIDState
     /// How much the tables hold, as the server estimates it.
     var bytes: UInt64
+    /// Nil from an earlier release, which sends accounts as statements only.
+    var grantTables: GrantTables?
 
-    init(position: GTIDState, bytes: UInt64) {
+    init(position: GTIDState, bytes: UInt64, grantTables: GrantTables? = nil) {
+        self.grantTables = grantTables
         self.position = position
         self.bytes = bytes
     }

@@ -27,7 +27,7 @@ final class SiteCopyIntake: Sendable {
             switch frame {
             case .beginning(let beginning):
                 // Nothing is removed before the other site has begun.
-                try writer.clear()
+                try writer.begin(beginning)
                 state.withLock { $0.beginning = beginning }
             case .failed(let reason): throw CopyError(reason)
             case .objects, .rows, .localRows, .end: try writer.write(frame)

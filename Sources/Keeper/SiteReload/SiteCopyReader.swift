@@ -10,9 +10,12 @@ struct SiteCopyReader {
     init(_ login: SQLConfiguration) {
         self.login = login
         self.login.connectTimeout = .seconds(5)
+        self.login.initStatements.append(SessionDefaults.statement)
     }
 
     private static let attemptsMax = 10
+    /// The rows of these engines belong to other tables or servers. Inserting them would duplicate them there.
+    private static let enginesWithoutRows: Set = ["MRG_MyISAM", "FEDERATED", "SPIDER"]
 
     private struct Table: Equatable {
         var schema: String
@@ -21,6 +24,7 @@ struct SiteCopyReader {
         var isSequence: Bool
         var isVersioned: Bool
         var isReplicated: Bool
+        var hasRows: Bool
         var bytes: UInt64
         var changed: String
 
@@ -38,6 +42,7 @@ struct SiteCopyReader {
         var programs: [DatabaseObject]
         var events: [DatabaseObject]
         var accounts: [DatabaseObject]
+        var grantTables: GrantTables
 
         /// Counters change all the time.
         private var lastingCreations: [String] {
@@ -47,6 +52,7 @@ struct SiteCopyReader {
         static func == (a: Self, b: Self) -> Bool {
             a.databases == b.databases && a.tables == b.tables && a.lastingCreations == b.lastingCreations
                 && a.programs == b.programs && a.events == b.events && a.accounts == b.accounts
+                && a.grantTables == b.grantTables
         }
     }
 
@@ -59,12 +65,14 @@ struct SiteCopyReader {
         let (snapshot, position, definitions) = try begin(session, &notes)
         defer { snapshot.close() }
         let bytes = definitions.tables.reduce(0) { $0 + $1.bytes }
-        try send(.beginning(SiteCopyBeginning(position: GTIDState(position.gtids), bytes: bytes)))
+        let beginning = SiteCopyBeginning(
+            position: GTIDState(position.gtids), bytes: bytes, grantTables: definitions.grantTables)
+        try send(.beginning(beginning))
         // Accounts first: what follows names them as its definers.
-        try send(.objects(definitions.accounts.filter { !$0.statement.hasPrefix("GRANT") }))
+        try send(.objects(definitions.accounts.filter { $0.statement.hasPrefix("CREATE") }))
         try send(.objects(definitions.databases))
         try send(.objects(definitions.creations))
-        for table in definitions.tables where !table.isView && !table.isSequence {
+        for table in definitions.tables where table.hasRows && !table.isView && !table.isSequence {
             try TableRows(schema: table.schema, name: table.name, isVersioned: table.isVersioned).read(
                 snapshot, into: table.quoted
             ) { try send(table.isReplicated ? .rows($0) : .localRows($0)) }
@@ -75,7 +83,7 @@ struct SiteCopyReader {
                 name: "sequence \(table.schema).\(table.name)", statement: "DO SETVAL(\(table.quoted), \(next), 0)")
         }
         try send(.objects(sequences + definitions.programs + definitions.events))
-        try send(.objects(definitions.accounts.filter { $0.statement.hasPrefix("GRANT") }))
+        try send(.objects(definitions.accounts.filter { !$0.statement.hasPrefix("CREATE") }))
         try send(.end(notes: notes))
     }
 
@@ -104,7 +112,7 @@ struct SiteCopyReader {
                 "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ", "START TRANSACTION WITH CONSISTENT SNAPSHOT",
             ]
             let snapshot = try SQLSession(login)
-            guard let position = try RowSnapshot.position(of: snapshot) else {
+            guard let position = try RowSnapshot.position(of: snapshot, mayRaisePacketLimit: true) else {
                 throw CopyError(
                     "\(login.address) does not say where its binary log stands; set log_bin and log_slave_updates there"
                 )
@@ -124,6 +132,7 @@ struct SiteCopyReader {
             found.append("\(name): \(error.message)")
         }
         reader.replacesAccounts = true
+        reader.keepsDatabaseCollations = true
         let tables = try tables(session)
         return Definitions(
             databases: try databases(session), tables: tables,
@@ -131,7 +140,8 @@ struct SiteCopyReader {
                 try creation(of: table, session)
             },
             programs: try reader.programs(), events: try reader.events().map(Self.disabled),
-            accounts: try reader.accounts())
+            accounts: try reader.accounts().filter { $0.user != login.user },
+            grantTables: try GrantTables(readFrom: session, except: login.user))
     }
 
     /// As MariaDB itself marks events that come through replication: they run at the primary site.
@@ -161,15 +171,16 @@ struct SiteCopyReader {
             return Table(
                 schema: schema, name: name, isView: row[2] == "VIEW", isSequence: row[2] == "SEQUENCE",
                 isVersioned: row[2] == "SYSTEM VERSIONED",
-                isReplicated: row[3] == "InnoDB", bytes: row[4].flatMap { UInt64($0) } ?? 0, changed: row[5] ?? "")
+                isReplicated: row[3] == "InnoDB", hasRows: !Self.enginesWithoutRows.contains(row[3] ?? ""),
+                bytes: row[4].flatMap { UInt64($0) } ?? 0, changed: row[5] ?? "")
         }
     }
 
     private func creation(of table: Table, _ session: SQLSession) throws(SQLError) -> DatabaseObject {
-        let kind = table.isSequence ? "SEQUENCE" : "TABLE"
-        let shown = try session.query("SHOW CREATE \(kind) \(table.quoted)").rows.first ?? []
-        return DatabaseObject(
-            name: "table \(table.schema).\(table.name)", statement: (shown.count > 1 ? shown[1] : nil) ?? "",
-            settings: ["USE \(SQLSession.quoted(table.schema))"])
+        DatabaseObject(
+            name: "table \(table.schema).\(table.name)",
+            statement: try TableDefinition.read(table.quoted, isSequence: table.isSequence, session),
+            // The defaults of TIMESTAMP columns were read in UTC.
+            settings: ["USE \(SQLSession.quoted(table.schema))", "SET SESSION time_zone = '+00:00'"])
     }
 }

@@ -7,53 +7,63 @@ import Tables
 ///
 /// Rows are written by several sessions at once. Everything else is done in order, after the rows before it.
 final class SiteCopyWriter: @unchecked Sendable {
-    private let nodes: [SQLConfiguration]
+    private let nodes: SiteCopyNodes
     private let administrator: SQLSession
     private let ownUser: String
-    private let packetBytes: String
     private let rows: RowWriters
-    /// What ``close()`` interrupts, and what was left out.
-    private let state = Mutex((sessions: [SQLSession](), notes: [String]()))
+    private let notes = Mutex<[String]>([])
+    /// The source's accounts; nil if it sends them as statements only.
+    private var grantTables: GrantTables?
+
+    /// Run before each object, because the one before may have changed these. The source may hold definitions that this server's
+    /// `sql_mode` rejects.
+    private static let objectSettings =
+        "SET NAMES utf8mb4, SESSION sql_mode = 'NO_ENGINE_SUBSTITUTION,ALLOW_INVALID_DATES', time_zone = DEFAULT"
 
     /// - Parameters:
     ///   - node: Where the rows are written, as the agent's account.
-    ///   - nodes: All of the cluster, for tables that Galera does not replicate.
-    init(to node: SQLConfiguration, of nodes: [SQLConfiguration]) throws {
+    ///   - logins: All nodes of the cluster, for what Galera does not replicate.
+    init(to node: SQLConfiguration, of logins: [SQLConfiguration]) throws {
+        let nodes = SiteCopyNodes(logins)
         self.nodes = nodes
         ownUser = node.user
-        administrator = try SQLSession(node)
-        try administrator.query("SET SESSION foreign_key_checks = 0, lock_wait_timeout = 60")
-        // The other site may have larger rows. Sessions that begin now take this on.
-        packetBytes = try administrator.query("SELECT @@global.max_allowed_packet").scalar ?? "16777216"
-        try administrator.query("SET GLOBAL max_allowed_packet = 1073741824")
-        rows = try RowWriters(node)
-        state.withLock { $0.sessions = [administrator] }
+        var login = node
+        login.initStatements += [
+            SessionDefaults.statement,
+            "SET SESSION foreign_key_checks = 0, lock_wait_timeout = 60 /*M!101000 , explicit_defaults_for_timestamp = 1 */",
+        ]
+        administrator = try SQLSession(login)
+        rows = try RowWriters(node) { try nodes.write(rows: $0) }
     }
 
     /// What was left out.
-    var leftOut: [String] { state.withLock { $0.notes } }
+    var leftOut: [String] { notes.withLock { $0 } }
 
     /// Removes the cluster's own databases.
-    func clear() throws {
+    func begin(_ beginning: SiteCopyBeginning) throws {
+        grantTables = beginning.grantTables
         for name in try administrator.applicationDatabases() {
             try administrator.query("DROP DATABASE IF EXISTS \(SQLSession.quoted(name))")
         }
     }
 
-    /// Waits while the cluster is slower than the line.
+    /// Waits while the cluster is slower than the link.
     func write(_ frame: SiteCopyFrame) throws {
         switch frame {
         case .rows(let statement): try rows.write(statement)
         case .localRows(let statement):
             try rows.finish()
-            try writeEverywhere(statement)
+            try nodes.write(rows: statement)
         case .objects(let objects):
             try rows.finish()
-            try create(objects)
-        case .end(let notes):
+            try create(objects.filter { $0.user == nil })
+            try createAccounts(objects.filter { $0.user != nil && $0.user != ownUser })
+        case .end(let more):
             try rows.finish()
-            try administrator.query("SET GLOBAL max_allowed_packet = \(packetBytes)")
-            state.withLock { $0.notes += notes }
+            try writeGrantTables()
+            // A comparison with a third site may be writing to this table already.
+            try administrator.query(SiteMarks.definition)
+            notes.withLock { $0 += more }
         case .beginning, .failed: break
         }
     }
@@ -61,32 +71,66 @@ final class SiteCopyWriter: @unchecked Sendable {
     /// From any thread.
     func close() {
         rows.close()
-        for session in state.withLock({ $0.sessions }) { session.interrupt() }
+        nodes.close()
+        administrator.interrupt()
     }
 
     // MARK: Definitions
 
     private func create(_ objects: [DatabaseObject]) throws {
-        var missing: [String] = []
-        let writer = ObjectWriter(cluster: administrator) { name, error in missing.append("\(name): \(error.message)") }
-        try writer.create(objects.filter { $0.user != ownUser })
+        let failures = try execute(objects)
         // Without a table, its rows would be missing.
-        if let first = missing.first(where: { $0.hasPrefix("table ") || $0.hasPrefix("database ") }) {
+        if let first = failures.first(where: { $0.hasPrefix("table ") || $0.hasPrefix("database ") }) {
             throw CopyError("this cluster does not accept \(first)")
         }
-        state.withLock { $0.notes += missing }
+        notes.withLock { $0 += failures }
     }
 
-    private var local: [SQLSession] = []
-
-    /// Each node gets the rows by itself.
-    private func writeEverywhere(_ statement: [UInt8]) throws {
-        if local.isEmpty {
-            local = try nodes.map { node throws(SQLError) in
-                try SQLSession(RowWriters.forRows(node, ["SET SESSION wsrep_on = OFF, sql_log_bin = 0"]))
-            }
-            state.withLock { $0.sessions += local }
+    /// - Returns: the objects that the server refused, each with the reason.
+    private func execute(_ objects: [DatabaseObject]) throws(SQLError) -> [String] {
+        var failures: [String] = []
+        let writer = ObjectWriter(cluster: administrator) { name, error in failures.append("\(name): \(error.message)")
         }
-        for session in local { try RowWriters.run(statement, session) }
+        try writer.create(
+            objects.map { object in
+                var object = object
+                object.settings.insert(Self.objectSettings, at: 0)
+                return object
+            })
+        return failures
+    }
+
+    // MARK: Accounts
+
+    /// Statements also reach a node that is offline now and rejoins by IST. ``writeGrantTables()`` adds what they cannot express.
+    ///
+    /// Galera replicates such a statement before it checks roles and passwords, and the other nodes skip these checks. A statement
+    /// that fails them would succeed there, and the nodes' GTIDs would differ.
+    private func createAccounts(_ objects: [DatabaseObject]) throws {
+        guard !objects.isEmpty else { return }
+        if grantTables != nil, try validatesPasswords() { return }
+        if objects.contains(where: { $0.statement.hasPrefix("GRANT") }) {
+            try nodes.forEach { try GrantTables.administerAllRoles($0) }
+        }
+        let failures = try execute(objects)
+        if grantTables == nil { notes.withLock { $0 += failures } }
+    }
+
+    /// Such a server refuses `CREATE USER` with a password hash.
+    private func validatesPasswords() throws(SQLError) -> Bool {
+        try administrator.query(
+            """
+            SELECT @@strict_password_validation AND COUNT(*) > 0 FROM information_schema.PLUGINS \
+            WHERE PLUGIN_TYPE = 'PASSWORD VALIDATION' AND PLUGIN_STATUS = 'ACTIVE'
+            """
+        ).scalar == "1"
+    }
+
+    private func writeGrantTables() throws {
+        guard let grantTables else { return }
+        try administrator.query(Self.objectSettings)
+        let own = try GrantTables(readFrom: administrator, except: ownUser)
+        try KeptAccounts.record(own.objects.subtracting(grantTables.objects), administrator)
+        try nodes.forEach { try grantTables.write(to: $0, except: ownUser) }
     }
 }

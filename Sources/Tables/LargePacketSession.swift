@@ -1,0 +1,74 @@
+import Foundation
+import MariaDBClient
+import Synchronization
+
+/// Opens sessions with the largest `max_allowed_packet` that MariaDB supports.
+///
+/// A session takes its limit from the global variable when it connects, so that variable is raised for the duration of one login.
+/// A single compound statement on the server both raises and restores it. The statement outlives its client, so the setting is
+/// restored even if this process is killed or loses its connection.
+package enum LargePacketSession {
+    package static let packetBytesMax = 1 << 30
+
+    /// Without it, one call could take the value that another has raised for the one to restore.
+    private static let lock = NSLock()
+
+    package static func open(_ login: SQLConfiguration) throws(SQLError) -> SQLSession {
+        lock.lock()
+        defer { lock.unlock() }
+        var control = login
+        // The timeout ends the session of a process that is frozen or cut off.
+        control.initStatements = ["SET SESSION sql_mode = 0, max_statement_time = 0, wait_timeout = 30"]
+        let holder = try SQLSession(control)
+        defer { holder.close() }
+        if try isRaised(holder) { return try SQLSession(login) }
+
+        let statement = raise(whileConnected: try holder.query("SELECT CONNECTION_ID()").scalar ?? "0")
+        let raiser = try SQLSession(control)
+        let outcome = Outcome()
+        outcome.ended.enter()
+        Thread.detachNewThread { outcome.run(statement, on: raiser) }
+        defer {
+            holder.close()
+            // If the server does not answer, it restores the setting without being waited for.
+            if outcome.ended.wait(timeout: .now() + .seconds(30)) == .timedOut { raiser.interrupt() }
+        }
+        while try !isRaised(holder) {
+            guard outcome.ended.wait(timeout: .now() + .milliseconds(2)) == .success else { continue }
+            throw SQLError(kind: .client, message: "cannot raise max_allowed_packet: \(outcome.failure)")
+        }
+        return try SQLSession(login)
+    }
+
+    private final class Outcome: Sendable {
+        let ended = DispatchGroup()
+        private let message = Mutex("the statement ended early")
+
+        var failure: String { message.withLock { $0 } }
+
+        func run(_ statement: String, on session: SQLSession) {
+            do throws(SQLError) { try session.query(statement) } catch {
+                let text = error.message
+                message.withLock { $0 = text }
+            }
+            session.close()
+            ended.leave()
+        }
+    }
+
+    private static func isRaised(_ session: SQLSession) throws(SQLError) -> Bool {
+        try session.query("SELECT @@global.max_allowed_packet >= \(packetBytesMax)").scalar == "1"
+    }
+
+    private static func raise(whileConnected id: String) -> String {
+        """
+        BEGIN NOT ATOMIC \
+        DECLARE saved BIGINT UNSIGNED DEFAULT @@global.max_allowed_packet; \
+        DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN SET GLOBAL max_allowed_packet = saved; RESIGNAL; END; \
+        SET GLOBAL max_allowed_packet = \(packetBytesMax); \
+        WHILE EXISTS (SELECT 1 FROM information_schema.PROCESSLIST WHERE ID = \(id)) DO DO SLEEP(0.005); END WHILE; \
+        SET GLOBAL max_allowed_packet = saved; \
+        END
+        """
+    }
+}

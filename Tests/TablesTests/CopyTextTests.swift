@@ -1,0 +1,36 @@
+import Testing
+
+@testable import Tables
+
+/// The text of statements that a copy sends.
+@Suite struct CopyTextTests {
+    private let head = "INSERT INTO `a(`.`it's` (`x\\`,`y``),(`) VALUES  "
+
+    private func halves(_ rows: String) -> [String]? {
+        RowText.halves(of: Array((head + rows).utf8)).map { [$0.0, $0.1].map { String(decoding: $0, as: UTF8.self) } }
+    }
+
+    @Test func aBatchIsSplitBetweenRowsOnly() {
+        let (first, second) = (#"(1,'\'),(`')"#, #"(NULL,'\\')"#)
+        #expect(halves(first) == nil)
+        #expect(halves("\(first),\(second)") == [head + first, head + second])
+    }
+
+    @Test func oneSplitIsolatesALargeRow() {
+        let large = "(3,'\(String(repeating: "x", count: 500))')"
+        #expect(halves("(1,''),(2,''),\(large)") == [head + "(1,''),(2,'')", head + large])
+    }
+
+    @Test func binaryDefaultsBecomeHexadecimal() {
+        let shown = Array("(`it's` binary(4) DEFAULT '".utf8) + [0xFF] + Array(#"\0''\\' COMMENT 'ä''s')"#.utf8)
+        #expect(TableDefinition.text(of: shown) == "(`it's` binary(4) DEFAULT X'ff00275c' COMMENT 'ä''s')")
+    }
+
+    @Test func privilegesOfLaterReleasesAreMasked() {
+        #expect(
+            GrantTables.withoutNewerPrivileges(#"{"access":1099511627775,"version_id":110809}"#)
+                == #"{"access":549755813887,"version_id":110809}"#)
+        let root = #"{"access":18446744073709551615}"#
+        #expect(GrantTables.withoutNewerPrivileges(root) == root)
+    }
+}
