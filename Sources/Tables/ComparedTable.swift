@@ -226,6 +226,9 @@ package struct TableCheck: Codable, Sendable, Hashable {
         self.checksum = checksum
     }
 
+    /// An entry in a list of names, which has no checksums.
+    package init(name: String) { self.init(item: name, rows: "", checksum: "") }
+
     package init(_ row: [String?]) {
         self.init(item: row[0] ?? "", rows: row[1] ?? "", checksum: row[2] ?? "")
     }

@@ -1,8 +1,8 @@
 import MariaDBClient
 
 /// Some of a server's tables, in the order of their names. The server opens no others when it reads from `information_schema`.
-package struct TableRange: Sendable, Hashable {
-    package struct Name: Sendable, Hashable {
+package struct TableRange: Codable, Sendable, Hashable {
+    package struct Name: Codable, Sendable, Hashable {
         package var schema: String
         package var table: String
 

@@ -3,6 +3,7 @@ import Keeper
 import Logging
 import MariaDBClient
 import NodeRuntime
+import Tables
 
 /// Finds what the leader has changed in its accounts without logging it, and has it logged.
 ///

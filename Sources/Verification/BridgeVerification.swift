@@ -8,26 +8,28 @@ import NodeRuntime
 import ReplicatedLog
 import Tables
 
-/// Compares the rows of a bridge's primary site with those of each other one while clients write.
+/// Compares the rows and definitions of a bridge's primary site with those of each other one while clients write.
 ///
 /// The other site stops applying for a moment. The primary holds its rows as of some transaction, the other one applies the log
 /// exactly through that transaction, holds its rows too, and goes on. Then both read at leisure. (docs/decisions/0028)
 @NodeLoop
 package final class BridgeVerification: RowComparison {
-    private let context: NodeContext
-    private unowned let bridge: BridgeDriver
+    let context: NodeContext
+    unowned let bridge: BridgeDriver
     /// This site's part while the other one leads.
     package let fed: FedSiteRows
-    package private(set) var status = VerificationStatus()
+    package var status = VerificationStatus()
     private var work: Task<Void, Never>?
     private var rows = 1_000
+    /// Whether this comparison has logged the DDL statement of ``SiteMarks``.
+    private var hasSentMarksTable = false
 
     /// Old versions of rows are kept for so long at most. Then both sites are looked at anew.
     private static let roundMax = Duration.seconds(20)
     private static let statementTarget = Duration.milliseconds(200)
     private static let attemptsMax = 5
     private static let keysMax = 100
-    private static let listedMax = 50
+    static let listedMax = 50
     private static let partRows = 300
     /// More than in a part, for rows that only the other site has. An answer must fit into a frame.
     nonisolated static let rowsListedMax = 700
@@ -74,16 +76,20 @@ package final class BridgeVerification: RowComparison {
             // It lets go of the other site first.
             await previous?.value
             status = fresh
+            hasSentMarksTable = false
             do {
                 for other in context.otherSites {
                     status.tables = 0
-                    try await compareAll(only: request.table, with: other)
+                    let differing = try await compareDefinitions(only: request.table, with: other)
+                    try await compareAll(only: request.table, except: differing, with: other)
                 }
                 try Task.checkCancellation()
                 status.finish(at: Date(), isComplete: request.table == nil)
                 let count = Set(status.differences.map(\.table)).count
-                let text = "compared the rows of both sites: \(count) of \(status.tables) tables differ"
-                context.logger.log(level: status.differences.isEmpty ? .notice : .error, "\(text)")
+                let text =
+                    "compared the rows of both sites: \(count) of \(status.tables) tables differ, "
+                    + "and \(status.definitions?.count ?? 0) definitions"
+                context.logger.log(level: status.differs ? .error : .notice, "\(text)")
                 context.record("verification", text)
             } catch {
                 guard !Task.isCancelled else { return }
@@ -100,7 +106,7 @@ package final class BridgeVerification: RowComparison {
     // MARK: Both sites at one transaction
 
     /// - Returns: this site's rows. The other site holds its own.
-    private func align(with other: Member) async throws -> RowSnapshot {
+    func align(with other: Member) async throws -> RowSnapshot {
         var reason = ""
         for attempt in 0..<Self.attemptsMax {
             if attempt > 0 { try await Task.sleep(for: .seconds(1)) }
@@ -122,7 +128,7 @@ package final class BridgeVerification: RowComparison {
         bridge.capture.separatesTransactions = true
         defer { bridge.capture.separatesTransactions = false }
         // So that there is a transaction after the other site's last one, and in the log.
-        try await Self.mark(endpoint)
+        try await mark(endpoint)
         let snapshot = try await RowSnapshot(bridge.login(to: endpoint))
         do {
             guard let last = snapshot.position[domain] else {
@@ -146,25 +152,41 @@ package final class BridgeVerification: RowComparison {
         throw AgentError("transaction \(gtid) of this site did not arrive in the log within 5 seconds")
     }
 
-    private static func mark(_ endpoint: SiteEndpoint) async throws(SQLError) {
+    /// Writes a transaction that every site can apply. `bridge prepare` creates and fills the table at each site separately, so
+    /// another site may lack it or hold other rows.
+    private func mark(_ endpoint: SiteEndpoint) async throws(SQLError) {
+        if !hasSentMarksTable {
+            // IF NOT EXISTS would not be logged where the table exists.
+            _ = try await endpoint.control.query(
+                "CREATE OR REPLACE TABLE \(SiteMarks.table) (id TINYINT PRIMARY KEY, mark CHAR(36)) ENGINE=InnoDB")
+        }
+        hasSentMarksTable = true
         try await endpoint.control.run { session throws(SQLError) in
-            let mark = "REPLACE INTO \(SiteMarks.table) VALUES (1, UUID())"
-            do throws(SQLError) { try session.query(mark) } catch {
-                guard error.errno == 1146 else { throw error }
-                try session.query(SiteMarks.definition)
-                try session.query(mark)
+            try session.query("START TRANSACTION")
+            do throws(SQLError) {
+                try session.query("INSERT INTO \(SiteMarks.table) VALUES (127, UUID())")
+                try session.query("DELETE FROM \(SiteMarks.table) WHERE id = 127")
+            } catch {
+                if !session.isLost { try session.query("ROLLBACK") }
+                throw error
             }
+            try session.query("COMMIT")
         }
     }
 
-    private func ask(_ request: SiteRequest, _ other: Member) async throws -> [TableCheck] {
+    /// The other site will not answer this request, for example because it runs an earlier release.
+    struct Refusal: Error, CustomStringConvertible { var description: String }
+
+    func ask(_ request: SiteRequest, _ other: Member, within limit: Duration = .seconds(15)) async throws
+        -> [TableCheck]
+    {
         let message = PeerRequest.site(id: context.identity.nodeID, request)
-        switch try await MemberClient(network: context.network, logger: context.logger).ask(message, other.address)
-            .get()
-        {
+        let client = MemberClient(network: context.network, logger: context.logger)
+        switch try await client.ask(message, other.address, within: limit).get() {
         case .checks(let checks): return checks
         case .done: return []
-        case .tryLater(let reason), .refused(let reason): throw AgentError("\(other.id) answers: \(reason)")
+        case .tryLater(let reason): throw AgentError("\(other.id) answers: \(reason)")
+        case .refused(let reason): throw Refusal(description: "\(other.id) answers: \(reason)")
         case .welcome, .askLeader, .certificate, .baseline, .accounts, .session, .recovery:
             throw AgentError(
                 "cannot read the answer of \(other.id). Install the same release of WolfScale on both sites")
@@ -173,7 +195,9 @@ package final class BridgeVerification: RowComparison {
 
     // MARK: Comparing
 
-    private func compareAll(only: String?, with other: Member) async throws {
+    private func compareAll(only: String?, except differing: Verification.DifferingTables, with other: Member)
+        async throws
+    {
         var tables: [ComparedTable]?
         var (done, failures) = (0, 0)
         var after: [String]?
@@ -181,7 +205,7 @@ package final class BridgeVerification: RowComparison {
             try Task.checkCancellation()
             let snapshot = try await align(with: other)
             do {
-                let plan = if let tables { tables } else { try await find(only, snapshot) }
+                let plan = if let tables { tables } else { try await find(only, except: differing, snapshot) }
                 tables = plan
                 let end = ContinuousClock.now + Self.roundMax
                 while done < plan.count, ContinuousClock.now < end {
@@ -208,22 +232,27 @@ package final class BridgeVerification: RowComparison {
         }
     }
 
-    private func close(_ snapshot: RowSnapshot, _ other: Member) async {
+    func close(_ snapshot: RowSnapshot, _ other: Member) async {
         snapshot.close()
         do { _ = try await ask(.close, other) } catch {
             context.logger.debug("the other site closes its snapshot later", metadata: ["reason": "\(error)"])
         }
     }
 
-    private func find(_ only: String?, _ snapshot: RowSnapshot) async throws -> [ComparedTable] {
+    private func find(
+        _ only: String?, except differing: Verification.DifferingTables, _ snapshot: RowSnapshot
+    ) async throws -> [ComparedTable] {
         let found = try await snapshot.read { session throws(SQLError) in
             try ComparedTable.find(only: only, session)
         }
-        if let only, found.tables.isEmpty {
+        if let only, found.tables.isEmpty, !status.differs {
             throw AgentError(found.skipped.first ?? "there is no table \(only); write SCHEMA.TABLE")
         }
         for text in found.skipped { skip(text) }
-        return found.tables
+        for table in found.tables where !differing.allows(table) {
+            skip("the rows of \(table.description), because its definition differs")
+        }
+        return found.tables.filter(differing.allows)
     }
 
     /// - Returns: the last key that was compared; nil at the table's end.
@@ -284,7 +313,7 @@ package final class BridgeVerification: RowComparison {
                 node: other.id, table: table.description, keys: Array(keys.prefix(Self.keysMax))))
     }
 
-    private func skip(_ text: String) {
+    func skip(_ text: String) {
         if !status.skipped.contains(text), status.skipped.count < Self.listedMax { status.skipped.append(text) }
     }
 }

@@ -154,8 +154,12 @@ enum DefinitionFacts {
                 INDEX_TYPE, INDEX_COMMENT)
                 """, source("STATISTICS")
             ),
+            // A column's check keeps its name when the column is renamed, but gets the new one in a copy.
             (
-                "CONCAT('table ', CONSTRAINT_SCHEMA, '.', TABLE_NAME, ': check ', CONSTRAINT_NAME)", "CHECK_CLAUSE",
+                """
+                CONCAT('table ', CONSTRAINT_SCHEMA, '.', TABLE_NAME, ': check ', \
+                IF(LEVEL = 'Column', 'of a column', CONSTRAINT_NAME))
+                """, "CHECK_CLAUSE",
                 "information_schema.CHECK_CONSTRAINTS WHERE \(range.condition(schema: "CONSTRAINT_SCHEMA"))"
             ),
             (

@@ -4,7 +4,7 @@ import MariaDBClient
 import NodeRuntime
 import Tables
 
-/// The rows of the site that is fed, as of one transaction.
+/// The standby site's part of a comparison: its rows as of one transaction, and its definitions.
 @NodeLoop
 package final class FedSiteRows {
     private unowned let bridge: BridgeDriver
@@ -29,6 +29,8 @@ package final class FedSiteRows {
             case .rows(let table, let range):
                 return .checks(try await read(table.sums(of: range, rowsMax: BridgeVerification.rowsListedMax)))
             case .close: close()
+            case .definitionSums, .definitions, .agentUser, .keptAccounts:
+                return .checks(try await readDefinitions(request))
             }
             return .done
         } catch { return .tryLater(reason: "\(error)") }
@@ -94,6 +96,15 @@ package final class FedSiteRows {
             do { try await Task.sleep(for: Self.openMax) } catch { return }
             self?.close()
         }
+    }
+
+    private func readDefinitions(_ request: SiteRequest) async throws -> [TableCheck] {
+        guard let holder = bridge.holder else {
+            throw KeeperError.wrongState("the site is \(bridge.bridge.state.name)")
+        }
+        let definitions = SiteDefinitions(bridge.login(to: bridge.site[holder]))
+        defer { definitions.close() }
+        return try await definitions.answer(request)
     }
 
     private func read(_ statement: String) async throws -> [TableCheck] {

@@ -1,3 +1,4 @@
+import APIModel
 import MariaDBClient
 import Tables
 
@@ -84,7 +85,7 @@ struct ServerDefinitions: Sendable, Equatable {
 
 extension ServerDefinitions.Difference {
     /// Of `table shop.orders` it is `shop`; empty for what is in no schema.
-    fileprivate var schema: Substring {
+    var schema: Substring {
         let kinds = ["table ", "view ", "trigger ", "event ", "procedure ", "function ", "package body ", "package "]
         guard let kind = kinds.first(where: name.hasPrefix) else { return "" }
         return name.dropFirst(kind.count).prefix { $0 != "." }
@@ -95,8 +96,17 @@ extension ServerDefinitions.Difference {
 
     private static let shownMax = 200
 
+    /// As `GET /status` reports it, without secrets.
+    func reported(at id: String, reference: String = "the leader") -> VerificationStatus.Definition {
+        func shown(_ text: String?) -> String? { isSecret ? text.map { _ in "" } : text }
+        return VerificationStatus.Definition(
+            node: id, name: name, leader: shown(leader), member: shown(member),
+            text: description(at: id, reference: reference))
+    }
+
     /// In words, for people.
-    func description(at id: String) -> String {
+    /// - Parameter reference: What the member was compared with.
+    func description(at id: String, reference: String = "the leader") -> String {
         func shown(_ text: String?) -> String? {
             let words = text?.split(separator: " ").joined(separator: " ") ?? ""
             guard !isSecret, !words.isEmpty, words != "{}", words.count <= Self.shownMax, !words.contains("\n") else {
@@ -109,7 +119,7 @@ extension ServerDefinitions.Difference {
         case (_, nil): return "\(name)\(shown(leader).map { ": \($0)," } ?? " is") missing at \(id)"
         default:
             guard let mine = shown(leader), let theirs = shown(member) else { return "\(name) differs at \(id)" }
-            return "\(name): \(theirs) at \(id), and \(mine) at the leader"
+            return "\(name): \(theirs) at \(id), and \(mine) at \(reference)"
         }
     }
 }

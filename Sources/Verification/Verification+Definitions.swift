@@ -96,13 +96,7 @@ extension Verification {
     private func note(_ one: ServerDefinitions.Difference, at id: String) {
         let known = status.definitions ?? []
         guard known.count < Self.listedMax else { return skip("more definitions differ than are listed") }
-        func shown(_ text: String?) -> String? { one.isSecret ? text.map { _ in "" } : text }
-        status.definitions =
-            known + [
-                VerificationStatus.Definition(
-                    node: id, name: one.name, leader: shown(one.leader), member: shown(one.member),
-                    text: one.description(at: id))
-            ]
+        status.definitions = known + [one.reported(at: id)]
     }
 
     /// Has the leader log its own definitions again, which makes the others equal.

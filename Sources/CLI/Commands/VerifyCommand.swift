@@ -90,15 +90,15 @@ struct VerifyCommand: AsyncParsableCommand {
 
     static func advice(isRepairing: Bool, ofBridge: Bool) -> String {
         if ofBridge {
-            return "to correct a row, connect to each node of that site as an administrator, and begin with "
-                + "`SET SESSION wsrep_on = OFF, sql_log_bin = 0`"
+            return "to correct a difference, connect to each node of that site as an administrator, and begin with "
+                + "`SET SESSION wsrep_on = OFF, sql_log_bin = 0`. `wolfscale bridge reload` there replaces all its data"
         }
         return isRepairing
             ? "the members that differ are being repaired; run `wolfscale verify` again in a while"
             : "`wolfscale verify --repair` gives the members what the leader has"
     }
 
-    /// A bridge compares rows only, and so does a leader of an earlier release.
+    /// A leader of an earlier release compares rows only.
     private func others(_ status: VerificationStatus) -> String {
         guard status.definitions != nil else { return "" }
         return table == nil ? ", accounts and definitions" : " and definitions"

@@ -126,7 +126,7 @@ extension ByteBuffer {
     }
 }
 
-/// What the primary site asks of the other one while it compares their rows.
+/// What the primary site asks of the other one while it compares their rows and definitions.
 package enum SiteRequest: Codable, Sendable {
     /// Apply nothing more.
     case hold
@@ -135,4 +135,12 @@ package enum SiteRequest: Codable, Sendable {
     case sum(ComparedTable, ComparedTable.Range)
     case rows(ComparedTable, ComparedTable.Range)
     case close
+    /// A checksum for each bucket of these definitions.
+    case definitionSums(DefinitionScope)
+    /// The definitions in some buckets.
+    case definitions(DefinitionScope, buckets: [Int])
+    /// The user name of the site's agent.
+    case agentUser
+    /// The accounts that a reload of the site has kept.
+    case keptAccounts
 }

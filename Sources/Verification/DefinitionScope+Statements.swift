@@ -1,18 +1,9 @@
 import MariaDBClient
 import Tables
 
-/// A part of the definitions that one statement reads. The statement can be replicated: then each server reads its own at the same
+/// The statements that read definitions. Those that store checksums can be replicated: then each server reads its own at the same
 /// position in the log.
-enum DefinitionScope: Sendable, Hashable {
-    /// Accounts, roles, rights and `CREATE SERVER`. - Parameter except: Users that each server has for itself.
-    case accounts(except: [String])
-    case routines
-    /// Databases, triggers and foreign keys.
-    case databases
-    case tables(TableRange)
-    /// How they count, not where they stand. A server that lacks one of them fails at the statement.
-    case sequences([TableRange.Name])
-
+extension DefinitionScope {
     /// Of all servers, but for the agents' accounts.
     static let all: [DefinitionScope] = [
         .accounts(except: []), .routines, .databases, .tables(TableRange()),
@@ -43,18 +34,27 @@ enum DefinitionScope: Sendable, Hashable {
     }
 
     /// One for each bucket, into which their names fall.
-    func checksums(run: String) -> String {
+    func checksums(run: String) -> String { stored(bucketChecksums, run: run) }
+
+    /// The definitions of some buckets themselves, cut at ``itemMax``.
+    func list(_ buckets: [Int], run: String) -> String { stored(list(buckets), run: run) }
+
+    private func stored(_ query: String, run: String) -> String {
+        "INSERT INTO \(ComparedTable.results) SELECT '\(run)', \(query.dropFirst("SELECT ".count))"
+    }
+
+    /// The same as ``checksums(run:)``, as a query that stores nothing.
+    var bucketChecksums: String {
         """
-        INSERT INTO \(ComparedTable.results) SELECT '\(run)', CRC32(name) % \(Self.buckets) AS bucket, COUNT(*), \
-        BIT_XOR(\(Self.checksum)) FROM (\(facts)) AS facts GROUP BY bucket
+        SELECT CRC32(name) % \(Self.buckets) AS bucket, COUNT(*), BIT_XOR(\(Self.checksum)) \
+        FROM (\(facts)) AS facts GROUP BY bucket
         """
     }
 
-    /// The definitions of some buckets themselves, cut at ``itemMax``.
-    func list(_ buckets: [Int], run: String) -> String {
+    /// The same as ``list(_:run:)``, as a query that stores nothing.
+    func list(_ buckets: [Int]) -> String {
         """
-        INSERT INTO \(ComparedTable.results) SELECT '\(run)', \
-        LEFT(CONVERT(CONCAT(name, '\\n', COALESCE(text, '')) USING utf8mb4), \(Self.itemMax)) COLLATE utf8mb4_bin AS fact, \
+        SELECT LEFT(CONVERT(CONCAT(name, '\\n', COALESCE(text, '')) USING utf8mb4), \(Self.itemMax)) COLLATE utf8mb4_bin AS fact, \
         COUNT(*), BIT_XOR(\(Self.checksum)) FROM (\(facts)) AS facts \
         WHERE CRC32(name) % \(Self.buckets) IN (\(buckets.map(String.init).joined(separator: ", "))) GROUP BY fact
         """
