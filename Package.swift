@@ -124,8 +124,8 @@ let package = Package(
         .target(
             name: "Keeper",
             dependencies: [
-                "APIModel", "CLinux", "CZstd", "ClusterCore", "MariaDBClient", "MariaDBWire", "NodeRuntime", "Probes",
-                "ReplicatedLog", "TLS", "Tables", "WANLink",
+                "APIModel", "CLinux", "CZstd", "ClusterCore", "Cryptography", "MariaDBClient", "MariaDBWire",
+                "NodeRuntime", "Probes", "ReplicatedLog", "TLS", "Tables", "WANLink",
             ], swiftSettings: strict),
 
         // What else a node does with its database. They do not import each other.
@@ -231,7 +231,7 @@ let package = Package(
             name: "KeeperTests",
             dependencies: [
                 "APIModel", "ClusterCore", "Keeper", "LabSupport", "MariaDBClient", "MariaDBWire", "NodeRuntime",
-                "Probes", "ReplicatedLog", "Tables",
+                "Probes", "ReplicatedLog", "Tables", "WANLink",
             ], swiftSettings: strict),
         .testTarget(
             name: "BackupsTests",

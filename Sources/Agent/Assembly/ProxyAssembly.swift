@@ -18,9 +18,9 @@ struct ProxyAssembly {
 
     func make(_ node: Node, _ readiness: Readiness) async throws -> MySQLProxy {
         let hasOwnDatabase = configuration.node.role.hasDatabase && configuration.replication.mode == .quorum
-        let own = hasOwnDatabase ? try administration() : nil
+        let ownDatabase = hasOwnDatabase ? try administration() : nil
         let accounts = ProxyAccounts(
-            database: { [weak node] in if let own { own } else { await node?.chosenGaleraNode } },
+            database: { [weak node] in await node?.bestGaleraNode ?? ownDatabase },
             waitUntilApplied: { [weak node] in await node?.learnAccounts() },
             elsewhere: { [weak node] user in try await node?.context.leadersAccounts(named: user) ?? [] })
         var settings = try ProxySettings.make(configuration, number: node.context.identity.number.rawValue)
@@ -58,9 +58,9 @@ struct ProxyAssembly {
 }
 
 extension Node {
-    fileprivate var chosenGaleraNode: SQLConfiguration? {
-        guard let bridge = site?.bridge, let endpoint = bridge.site.chosen else { return nil }
-        return bridge.login(to: endpoint)
+    fileprivate var bestGaleraNode: SQLConfiguration? {
+        guard let bridge = site?.bridge else { return nil }
+        return bridge.site.chosen.map(bridge.login)
     }
 
     /// An account made at the leader a moment ago is on its way to this node's database.

@@ -6,9 +6,9 @@ import Synchronization
 
 /// Reads accounts from the local database for the proxy's logins.
 final class ProxyAccounts: ProxyAccountSource {
-    /// The database to ask now: the local one, or a node of a Galera cluster. Nil if there is none.
+    /// The database to ask now: the local one, or the best node of a Galera cluster. Nil if there is none.
     private let database: @Sendable () async -> SQLConfiguration?
-    private let connected = Mutex<(database: SQLConfiguration, runner: SQLRunner)?>(nil)
+    private let lastRunner = Mutex<(database: SQLConfiguration, runner: SQLRunner)?>(nil)
     private let waitUntilApplied: @Sendable () async -> Void
     private let elsewhere: (@Sendable (_ user: String) async throws -> [AccountRow])?
 
@@ -21,8 +21,8 @@ final class ProxyAccounts: ProxyAccountSource {
         waitUntilApplied: @escaping @Sendable () async -> Void = {},
         elsewhere: (@Sendable (_ user: String) async throws -> [AccountRow])? = nil
     ) {
-        self.database = database
         self.elsewhere = elsewhere
+        self.database = database
         self.waitUntilApplied = waitUntilApplied
     }
 
@@ -31,11 +31,10 @@ final class ProxyAccounts: ProxyAccountSource {
     private var runner: SQLRunner? {
         get async {
             guard let database = await database() else { return nil }
-            return connected.withLock { connected in
-                if let connected, connected.database == database { return connected.runner }
-                connected?.runner.close(interrupting: false)
+            return lastRunner.withLock { last in
+                if let last, last.database == database { return last.runner }
                 let runner = SQLRunner(database, deadline: .seconds(5), name: "proxy-accounts")
-                connected = (database, runner)
+                last = (database, runner)
                 return runner
             }
         }

@@ -58,7 +58,7 @@ extension BridgeDriver {
         let committed = consensus.raft.committed
         if sentAtMost.isEmpty { sentAtMost = try await position(through: committed) }
         let (log, domains) = (consensus.log, domains)
-        let isLastingSource = Self.isLastingSource(settings.number, membership, consensus.raft.term)
+        let isLastingSource = lease.isRecorded || Self.isLastingSource(settings.number, membership, consensus.raft.term)
         let wanted = try await position(through: lsn == .zero ? committed : lsn)
         return try await threads.runIfActive {
             let logged = try log.state(through: committed).position
@@ -200,8 +200,9 @@ extension BridgeDriver {
                     + "of this site, and put it into their option files"
             )
         }
-        holder = endpoint.id
+        (holder, channelStartedAt) = (endpoint.id, nil)
         try await ChannelControl.start(at: endpoint, from: start, slavePosition: seen.slavePosition, grant.grant())
+        channelStartedAt = Consensus.now
     }
 
     func awaitApplied(at endpoint: SiteEndpoint, through lsn: LSN) async throws {
@@ -245,11 +246,10 @@ extension BridgeDriver {
         if let missing = need(after: logged).missing(whenLogsBeginAfter: seen.binlogStart) {
             throw KeeperError.wrongState("\(endpoint.name): \(missing). \(Self.missingBinlogsAdvice)")
         }
-        let present = seen.binlogState.position
-        // A domain that its binlog does not know can't be named; in one that the log does not know only what comes from now on counts.
-        let known = Set(logged.gtids.map(\.domain)).union([identity.domain]).union(otherDomains)
-        var start = GTIDPosition(logged.gtids.compactMap(seen.binlogState.name(of:)))
-        start.advance(to: GTIDPosition(present.gtids.filter { !known.contains($0.domain) }))
+        // Only the own domain is shipped, so the others are read from the present on. The log's position in them may be one
+        // that this node never had: it includes the orphans that another site keeps.
+        var start = GTIDPosition(seen.binlogState.position.gtids.filter { $0.domain != identity.domain })
+        if let own = logged[identity.domain].flatMap(seen.binlogState.name) { start.advance(to: own) }
         try await continueCount(at: endpoint, seen, after: logged)
         try await capture.attach(
             settings.login.binlogSource(
@@ -275,10 +275,17 @@ extension BridgeDriver {
         }
         let deadline = ContinuousClock.now + .seconds(15)
         var reached = GTIDPosition()
+        var fenced: Set<String> = []
+        var members: [GaleraMember] = []
         for endpoint in site.endpoints where endpoint.isReachable && !site.isOutside(endpoint) {
             let seen = try await observe(endpoint, inSync: true)
             guard seen.isReadOnly else { throw KeeperError.wrongState("\(endpoint.name) takes writes again") }
             reached.advance(to: restricted(seen.binlogPosition, to: [identity.domain]))
+            fenced.insert(seen.nodeID)
+            members += seen.members ?? []
+        }
+        if let member = members.first(where: { !$0.isArbitrator && !fenced.contains($0.id) }) {
+            throw KeeperError.wrongState("the Galera node \(member.name) is in the cluster, and was not fenced")
         }
         while !(capture.captured.covers(reached) && capture.isSettled) {
             guard capture.isAttached else { throw KeeperError.wrongState("the capture has ended") }

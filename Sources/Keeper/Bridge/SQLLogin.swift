@@ -31,13 +31,6 @@ package struct SQLLogin: Sendable {
         }
     }
 
-    /// The same TLS as lines of an option file, for MariaDB's client programs.
-    var tlsClientOptions: String {
-        guard let sql = tls?.sql else { return "" }
-        return "ssl\nssl-verify-server-cert=\(sql.verifiesServer ? 1 : 0)\n"
-            + (sql.authorities.map { "ssl-ca=\"\($0)\"\n" } ?? "")
-    }
-
     package func configuration(host: String, port: Int, initStatements: [String]) -> SQLConfiguration {
         SQLConfiguration(
             address: .tcp(host: host, port: port), user: user, password: password, tls: tls?.sql,
