@@ -23,7 +23,7 @@ import Testing
 
     @Test func binaryDefaultsBecomeHexadecimal() {
         let shown = Array("(`it's` binary(4) DEFAULT '".utf8) + [0xFF] + Array(#"\0''\\' COMMENT 'ä''s')"#.utf8)
-        #expect(TableDefinition.text(of: shown) == "(`it's` binary(4) DEFAULT X'ff00275c' COMMENT 'ä''s')")
+        #expect(CreateTableStatement.text(of: shown) == "(`it's` binary(4) DEFAULT X'ff00275c' COMMENT 'ä''s')")
     }
 
     @Test func privilegesOfLaterReleasesAreMasked() {

@@ -179,7 +179,7 @@ struct SiteCopyReader {
     private func creation(of table: Table, _ session: SQLSession) throws(SQLError) -> DatabaseObject {
         DatabaseObject(
             name: "table \(table.schema).\(table.name)",
-            statement: try TableDefinition.read(table.quoted, isSequence: table.isSequence, session),
+            statement: try CreateTableStatement.read(table.quoted, isSequence: table.isSequence, session),
             // The defaults of TIMESTAMP columns were read in UTC.
             settings: ["USE \(SQLSession.quoted(table.schema))", "SET SESSION time_zone = '+00:00'"])
     }

@@ -2,7 +2,7 @@ import ClusterCore
 import MariaDBClient
 
 /// Reads the `CREATE` statement of a table or sequence.
-package enum TableDefinition {
+package enum CreateTableStatement {
     /// - Parameter table: Its name, between backquotes.
     package static func read(_ table: String, isSequence: Bool, _ session: SQLSession) throws(SQLError) -> String {
         var statement: [UInt8] = []
