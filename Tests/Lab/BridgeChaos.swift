@@ -24,8 +24,10 @@ struct BridgeChaos: ParsableCommand {
 
     func run() throws {
         progress("seed \(seed)")
-        var settings = ["proxy": ["enabled = true", "tunnel = true"]]
-        if witness { settings["cluster"] = ["election_timeout_min_ms = 4000", "election_timeout_max_ms = 6000"] }
+        let settings = [
+            "proxy": ["enabled = true", "tunnel = true"],
+            "cluster": ["election_timeout_min_ms = 4000", "election_timeout_max_ms = 6000"],
+        ]
         let lab = try BridgeLab(
             name: "chaos-bridge", nodes: nodes, witness: witness, settings: settings, serverOptions: ["read_only=ON"],
             wan: Line(delay: .milliseconds(10)))

@@ -83,9 +83,13 @@ extension ServedSite {
         own.galera?.accepted = accepted.description
         let answer = try await context.askLeader(.readdress(own)).get()
         guard case .done = answer else { throw AgentError("the leader answers \(answer)") }
-        let deadline = ContinuousClock.now + .seconds(10)
+        // The entry arrives behind all that the primary site has written since the failover.
+        var progress = (lsn: consensus.raft.last, at: ContinuousClock.now)
         while consensus.raft.membership[identity.number]?.galera != own.galera {
-            guard ContinuousClock.now < deadline else { throw AgentError("the new membership has not arrived") }
+            if consensus.raft.last != progress.lsn { progress = (consensus.raft.last, .now) }
+            guard ContinuousClock.now - progress.at < .seconds(30) else {
+                throw AgentError("nothing arrives from the primary site; run the command again when the link is up")
+            }
             try await Task.sleep(for: .milliseconds(20))
         }
     }
