@@ -155,23 +155,9 @@ package final class BridgeVerification: RowComparison {
     /// Writes a transaction that every site can apply. `bridge prepare` creates and fills the table at each site separately, so
     /// another site may lack it or hold other rows.
     private func mark(_ endpoint: SiteEndpoint) async throws(SQLError) {
-        if !hasSentMarksTable {
-            // IF NOT EXISTS would not be logged where the table exists.
-            _ = try await endpoint.control.query(
-                "CREATE OR REPLACE TABLE \(SiteMarks.table) (id TINYINT PRIMARY KEY, mark CHAR(36)) ENGINE=InnoDB")
-        }
+        if !hasSentMarksTable { try await endpoint.control.query(SiteMarks.definition) }
         hasSentMarksTable = true
-        try await endpoint.control.run { session throws(SQLError) in
-            try session.query("START TRANSACTION")
-            do throws(SQLError) {
-                try session.query("INSERT INTO \(SiteMarks.table) VALUES (127, UUID())")
-                try session.query("DELETE FROM \(SiteMarks.table) WHERE id = 127")
-            } catch {
-                if !session.isLost { try session.query("ROLLBACK") }
-                throw error
-            }
-            try session.query("COMMIT")
-        }
+        try await endpoint.control.run { session throws(SQLError) in try SiteMarks.write(session) }
     }
 
     /// The other site will not answer this request, for example because it runs an earlier release.

@@ -73,22 +73,30 @@ struct BridgeSafetyTests {
     private func filtersAreRefused(_ lab: BridgeLab) throws {
         let password = lab.folder + "/password"
         try "wolfscale-secret".write(toFile: password, atomically: true, encoding: .utf8)
-        func prepare(expecting status: Int32) throws -> String {
+        func prepare(_ agent: LabNode, expecting status: Int32) throws -> String {
             try command(
-                lab.agentB, "bridge", "prepare", "--admin", "wolfscale", "--admin-password-file", password,
+                agent, "bridge", "prepare", "--admin", "wolfscale", "--admin-password-file", password,
                 expecting: status)
         }
         let standby = try lab.b.nodes[0].administrator()
         try standby.query("SET GLOBAL replicate_ignore_db = 'shop'")
         try waitForStatus(lab.agentA, begins: "Degraded", with: "replicate_ignore_db is shop")
         #expect(try command(lab.agentB, "validate", expecting: 1).contains("SET GLOBAL replicate_ignore_db = ''"))
-        #expect(try prepare(expecting: 1).contains("replicate_ignore_db is shop"))
+        #expect(try prepare(lab.agentB, expecting: 1).contains("replicate_ignore_db is shop"))
         #expect(try lab.agentB.http("GET", "/health").status == 200)
         try standby.query("SET GLOBAL replicate_ignore_db = ''")
         // The lab's nodes start writable.
         try waitForStatus(lab.agentB, begins: "Healthy", with: "started without read_only")
-        #expect(try prepare(expecting: 0).contains("\nread_only = ON\n"))
+        #expect(try prepare(lab.agentB, expecting: 0).contains("\nread_only = ON\n"))
         #expect(try lab.b.nodes[0].administrator().query("SELECT CURRENT_USER()").scalar == "wolfscale@127.0.0.1")
+
+        // On a running primary site, the command's own writes reach the standby site, whatever that holds.
+        _ = try prepare(lab.agentA, expecting: 0)
+        try lab.waitUntilEqualPositions(from: lab.a)
+        try standby.query("SET SESSION wsrep_on = OFF, sql_log_bin = 0")
+        try standby.query("DROP TABLE mysql.wolfscale_marks")
+        _ = try prepare(lab.agentA, expecting: 0)
+        try lab.waitUntilEqualPositions(from: lab.a)
     }
 
     private func aWriteSetLimitIsNamedAndTheLagGrows(_ lab: BridgeLab) throws {
@@ -127,9 +135,12 @@ struct BridgeSafetyTests {
         let replica = try lab.a.nodes[0].administrator()
         try replica.query(
             "CHANGE MASTER 'erp' TO MASTER_HOST = '127.0.0.1', MASTER_PORT = \(upstream.nodes[0].port), "
-                + "MASTER_USER = 'wolfscale', MASTER_PASSWORD = 'wolfscale-secret', MASTER_USE_GTID = slave_pos, MASTER_SSL = 0")
+                + "MASTER_USER = 'wolfscale', MASTER_PASSWORD = 'wolfscale-secret', MASTER_USE_GTID = slave_pos, MASTER_SSL = 0"
+        )
         try replica.query("START SLAVE 'erp'")
-        try Lab.eventually("site A has the row") { try replica.query("SELECT id FROM \(LabNode.schema).imported").scalar == "1" }
+        try Lab.eventually("site A has the row") {
+            try replica.query("SELECT id FROM \(LabNode.schema).imported").scalar == "1"
+        }
         try waitForStatus(lab.agentB, begins: "Degraded", with: "does not ship")
         #expect(try command(lab.agentA, "switchover", "--to", "agent-b", expecting: 1).contains("does not ship"))
         _ = try command(lab.agentB, "bridge", "reload", "--yes")

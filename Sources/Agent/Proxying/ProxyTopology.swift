@@ -61,6 +61,7 @@ final class ProxyTopology {
             }
             view.leader = ProxyView.Leader(address: now.address, epoch: epoch, followsSilence: followsSilence)
             view.reason = ""
+            view.encryptsTunnels = context.reports[now.leader]?.content.nodeTLS == true
             leaderlessSince = nil
         } else {
             leaderlessSince = leaderlessSince ?? Consensus.now

@@ -129,6 +129,7 @@ final class ServedSite: Served, Leadable, NodePart {
     func fill(_ report: inout PeerReport) {
         report.sql = bridge.writableNode?.description
         report.site = bridge.siteStatus(configuration.node.site)
+        report.nodeTLS = configuration.proxy.databaseTLS != .off
         report.siteEvents = bridge.isSource ? bridge.site.events : nil
     }
 

@@ -191,10 +191,9 @@ package struct SitePreparation {
     private func align(_ node: Node, domain: UInt32) throws(SQLError) {
         let state = try node.session.query("SELECT @@gtid_binlog_state").scalar.flatMap { GTIDState($0) }
         let last = state?.position[domain]?.sequence ?? 0
-        let marks = SiteMarks.table
         try node.session.query(SiteMarks.definition)
         try node.session.query("SET SESSION wsrep_gtid_seq_no = \(last + Self.room)")
-        try node.session.query("REPLACE INTO \(marks) VALUES (1, UUID())")
+        try SiteMarks.write(node.session)
     }
 
     /// More than nodes that counted by themselves can be apart.
@@ -241,9 +240,23 @@ package struct SitePreparation {
         """
 }
 
-/// Where an agent writes when it needs a transaction of its own.
+/// Where an agent writes when it needs a transaction of its own. The other site applies these whatever its table holds.
 package enum SiteMarks {
-    package static let table = "mysql.wolfscale_marks"
+    private static let table = "mysql.wolfscale_marks"
+    /// `IF NOT EXISTS` would not be logged where the table exists, and the other site may lack it.
     package static let definition =
-        "CREATE TABLE IF NOT EXISTS \(table) (id TINYINT PRIMARY KEY, mark CHAR(36)) ENGINE=InnoDB"
+        "CREATE OR REPLACE TABLE \(table) (id TINYINT PRIMARY KEY, mark CHAR(36)) ENGINE=InnoDB"
+
+    /// Commits a transaction that leaves the table as it was.
+    package static func write(_ session: SQLSession) throws(SQLError) {
+        try session.query("START TRANSACTION")
+        do throws(SQLError) {
+            try session.query("INSERT INTO \(table) VALUES (127, UUID())")
+            try session.query("DELETE FROM \(table) WHERE id = 127")
+        } catch {
+            if !session.isLost { try session.query("ROLLBACK") }
+            throw error
+        }
+        try session.query("COMMIT")
+    }
 }

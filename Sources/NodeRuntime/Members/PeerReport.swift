@@ -28,6 +28,8 @@ package struct PeerReport: Codable, Sendable {
     package var catchUps: [String: CatchUp]?
     /// Of a bridge's member: its site.
     package var site: BridgeSiteStatus?
+    /// Of a bridge's member: whether it uses TLS for its Galera nodes.
+    package var nodeTLS: Bool?
     /// Tells which of the HTTP API's tokens it knows.
     package var tokens: String?
     /// Where the newest membership stands in the log that it knows.

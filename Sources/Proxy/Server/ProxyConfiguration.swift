@@ -47,10 +47,10 @@ public struct ProxyConfiguration: Sendable {
         self.number = number
     }
 
-    func tls(to address: BackendAddress) -> DatabaseTLS? {
+    func tls(to address: BackendAddress, in view: ProxyView) -> DatabaseTLS? {
         switch address {
         case .tcp, .local: databaseTLS
-        case .member: tunnelledDatabaseTLS
+        case .member: view.encryptsTunnels ? tunnelledDatabaseTLS : nil
         }
     }
 

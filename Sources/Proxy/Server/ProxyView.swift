@@ -54,6 +54,8 @@ public struct ProxyView: Sendable, Equatable {
     public var replicas: [Replica]
     /// Why there is no leader, for error messages.
     public var reason: String
+    /// On a bridge: whether the primary site uses TLS for its Galera nodes, so that connections through tunnels do too.
+    public var encryptsTunnels = false
 
     public init(
         leader: Leader? = nil, replicas: [Replica] = [], reason: String = "the proxy has just started"

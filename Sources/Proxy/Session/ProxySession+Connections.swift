@@ -42,7 +42,7 @@ extension ProxySession {
 
     func open(_ address: BackendAddress, isReplica: Bool, epoch: UInt64) -> BackendConnection? {
         guard let hello else { return nil }
-        let tls = worker.configuration.tls(to: address) ?? (accountNeedsTLS ? .forAccounts : nil)
+        let tls = worker.configuration.tls(to: address, in: view) ?? (accountNeedsTLS ? .forAccounts : nil)
         let way = way(to: address, isEncrypted: tls != nil)
         if let backend = reuse(address, way, isReplica: isReplica, epoch: epoch, hello) { return backend }
         let login = BackendLogin(hello, schema: machine.settings.schema, secret: secret, isEncrypted: tls != nil)
