@@ -144,3 +144,13 @@ tests:
           - {labels: '{alertname="ManyElections", severity="warning"}', value: 1}
           - {labels: '{alertname="SlowDisk", severity="warning"}', value: 1}
           - {labels: '{alertname="TokensGuessed", severity="warning"}', value: 1}
+
+  - name: a replication filter on a Galera node
+    interval: 1m
+    input_series:
+      - {series: 'wolfscale_bridge_misses_writes{job="wolfscale", instance="bridge-a:8080"}', values: '0x4 1x10'}
+    promql_expr_test:
+      - {expr: 'ALERTS', eval_time: 3m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 8m
+        exp_samples: [{labels: '{alertname="BridgeMissesWrites"}', value: 1}]

@@ -48,6 +48,13 @@ groups:
         annotations:
           summary: "A commit on {{ $labels.instance }} went through without a majority."
           runbook: /usr/share/doc/wolfscale/docs/recover.md#commits-went-through-without-their-quorum
+      - alert: BridgeMissesWrites
+        expr: 'wolfscale_bridge_misses_writes == 1'
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Some writes at the site of {{ $labels.instance }} do not cross the bridge."
+          runbook: /usr/share/doc/wolfscale/docs/galera-bridge.md#writes-that-the-bridge-would-miss
       - alert: DatabaseDiverged
         expr: 'wolfscale_orphans > 0 or wolfscale_database_state{state="diverged"} == 1'
         labels: {severity: warning}

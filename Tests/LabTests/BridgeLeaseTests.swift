@@ -80,6 +80,26 @@ struct BridgeLeaseTests {
             try lab.waitUntil(lab.agentB, is: "replica")
             try lab.waitUntilEqualPositions(from: lab.a)
             try lab.requireEqual()
+
+            try removingTheWitnessEndsTheLease(lab)
         }
+    }
+
+    private func removingTheWitnessEndsTheLease(_ lab: BridgeLab) throws {
+        let (client, administrator) = (try lab.a.nodes[0].client(), try lab.a.nodes[0].administrator())
+        try Lab.run(Lab.agent, ["members", "remove", "witness", "--yes", "--config", lab.agentA.configuration])
+        var id = 2_000
+        try Lab.eventually("no lease statement is left", every: .milliseconds(50)) {
+            id += 1
+            #expect(throws: Never.self) { try insert(id, client) }
+            return try !BridgeLab.isLeased(administrator)
+        }
+        // The two agents still vote. The site keeps the writes that it takes while its agent is away.
+        lab.agentA.endAgent(SIGKILL)
+        try insert(id + 1, client)
+        try lab.agentA.start(.again)
+        try lab.waitUntil(lab.agentA, is: "primary")
+        try lab.waitUntilEqualPositions(from: lab.a)
+        try lab.requireEqual()
     }
 }

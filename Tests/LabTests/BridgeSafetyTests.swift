@@ -84,6 +84,7 @@ struct BridgeSafetyTests {
         #expect(try command(lab.agentB, "validate", expecting: 1).contains("SET GLOBAL replicate_ignore_db = ''"))
         #expect(try prepare(lab.agentB, expecting: 1).contains("replicate_ignore_db is shop"))
         #expect(try lab.agentB.http("GET", "/health").status == 200)
+        #expect(try MetricsCheck.read(lab.agentB).value("wolfscale_bridge_misses_writes") == 1)
         try standby.query("SET GLOBAL replicate_ignore_db = ''")
         // The lab's nodes start writable.
         try waitForStatus(lab.agentB, begins: "Healthy", with: "started without read_only")

@@ -233,6 +233,9 @@ extension Node {
                 "wolfscale_bridge_errant_total", "Transactions that only one node of the cluster has; not shipped.",
                 own.capture?.errant ?? 0),
             .gauge(
+                "wolfscale_bridge_misses_writes", "1 while some writes of this site do not reach the other one.",
+                site?.bridge.problem?.isAlarm ?? false),
+            .gauge(
                 "wolfscale_bridge_capture_paused", "1 while the bridge waits for room in the log.",
                 own.capture?.paused ?? false),
             .gauge(

@@ -36,7 +36,9 @@ extension BridgeDriver {
     /// meanwhile, because its log is longer.
     private func reclaimLeadership() {
         let raft = consensus.raft
-        guard mayReclaimLeadership, bridge.state == .waiting, raft.mayLead, lease.isRecorded else { return }
+        // Of two voters, neither is elected without the other's vote.
+        let ledLast = raft.membership.voters.count == 2 && raft.votedFor == raft.node && raft.log.lastTerm == raft.term
+        guard mayReclaimLeadership, bridge.state == .waiting, raft.mayLead, lease.isRecorded || ledLast else { return }
         mayReclaimLeadership = false
         if raft.leader == nil { consensus.handle(.campaign) }
     }

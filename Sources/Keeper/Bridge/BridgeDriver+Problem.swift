@@ -1,4 +1,5 @@
 import ClusterCore
+import Logging
 import NodeRuntime
 import Probes
 
@@ -14,7 +15,11 @@ extension BridgeDriver {
         let found = SiteProblem.find(view(now))
         // The words may change while it lasts.
         let lasting = problemClock.look(found == nil ? nil : "", now: now)
+        let wasAlarm = problem?.isAlarm == true
         problem = lasting >= Self.passing ? found : nil
+        guard let problem, problem.isAlarm, !wasAlarm else { return }
+        logger.error("\(problem.reason); \(problem.advice ?? "")")
+        delegate?.bridgeRecorded("alarm", problem.reason)
     }
 
     /// Whether applications can write at this site now.
@@ -82,7 +87,8 @@ extension BridgeDriver {
             guard standstillClock.look(progress, now: now) >= Self.captureStillMax else { return nil }
             return capture.isPaused ? .fullLog : .capture
         case .following(.running):
-            let progress = applied < consensus.raft.committed ? "\(applied)" : nil
+            // A channel that cannot connect is stalled even before there is something to apply.
+            let progress = hasBacklog || channel?.io != .running ? "\(applied)" : nil
             let still = standstillClock.look(progress, now: now)
             if let channel, channel.io != .running, let failure = channel.ioFailure, still >= Self.captureStillMax {
                 return .fetching(reason: "error \(failure.errno): \(failure.message)")
@@ -92,7 +98,7 @@ extension BridgeDriver {
             {
                 return .restarting(reason: reason)
             }
-            return still >= Self.applierStillMax ? .applying : nil
+            return hasBacklog && still >= Self.applierStillMax ? .applying : nil
         case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged, .needsCopy, .stopped:
             _ = standstillClock.look(nil, now: now)
             return nil

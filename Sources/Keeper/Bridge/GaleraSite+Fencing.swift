@@ -6,10 +6,9 @@ import Probes
 
 /// Keeps `read_only` on each node as the bridge wants it.
 extension GaleraSite {
-    /// The nodes that answer, without servers that have another site's GTID domain.
-    var ownReachableNodes: [SiteEndpoint] {
-        endpoints.filter { $0.isReachable && $0.observation?.domain == expected?.domain }
-    }
+    /// The nodes that have answered before, without servers that have another site's GTID domain.
+    var ownNodes: [SiteEndpoint] { endpoints.filter { $0.observation.map { $0.domain == expected?.domain } == true } }
+    var ownReachableNodes: [SiteEndpoint] { ownNodes.filter(\.isReachable) }
 
     /// Nil leaves the node as it is.
     private func wantsReadOnly(_ endpoint: SiteEndpoint) -> Bool? {

@@ -49,7 +49,8 @@ package final class LeaseKeeper {
         guard site.policy != .closed else { return }
         switch status {
         case .held(let expiry):
-            for endpoint in site.ownReachableNodes {
+            // Also a node whose probes time out: if it is merely slow, it should stay writable.
+            for endpoint in site.ownNodes {
                 endpoint.watchdog.renew(until: expiry, every: duration / NodeWatchdog.renewalsPerLease)
             }
         case .notRequired:

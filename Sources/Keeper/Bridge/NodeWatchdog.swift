@@ -27,7 +27,7 @@ final class NodeWatchdog {
     init(_ login: SQLLogin, host: String, port: Int) {
         // Without wsrep, the statements also run outside the primary component, and while queries are rejected.
         let settings =
-            "SET SESSION wsrep_on = OFF, sql_log_bin = 0, sql_mode = '', time_zone = '+00:00', "
+            "SET SESSION wsrep_on = OFF, sql_mode = '', time_zone = '+00:00', "
             + "max_statement_time = 0, lock_wait_timeout = 1"
         let configuration = login.configuration(host: host, port: port, initStatements: [settings])
         let name = "lease-\(host):\(port)"
@@ -44,7 +44,7 @@ final class NodeWatchdog {
 
     /// Renews in the background if the last renewal is older than `interval`, or failed.
     func renew(until expiry: ClusterCore.Instant, every interval: Duration) {
-        start(after: failure == nil ? interval : interval / 4) { try await $0.arm(until: expiry) }
+        start(after: failure == nil ? interval : interval / 2) { try await $0.arm(until: expiry) }
     }
 
     /// Returns when the node enforces `expiry`, or one that is at most `tolerance` earlier.
@@ -56,14 +56,10 @@ final class NodeWatchdog {
         if let failure { throw KeeperError.wrongState(failure) }
     }
 
-    /// Ends the statements in the background, for a site that needs no lease any more.
+    /// For a site that needs no lease any more: overrides the statements with one that outlasts them and does nothing.
     func disarm() {
         start(after: .seconds(1)) { watchdog in
-            try await watchdog.runner.run { session throws(SQLError) in
-                for id in try session.query("SELECT ID \(Self.running)").rows.compactMap({ $0[0] }) {
-                    try session.query("KILL QUERY \(id)")
-                }
-            }
+            try await watchdog.arm(until: watchdog.expiry + SiteLease.durationMin, fences: false)
             (watchdog.expiry, watchdog.confirmedExpiry) = (.zero, .zero)
         }
     }
@@ -85,14 +81,14 @@ final class NodeWatchdog {
         }
     }
 
-    private func arm(until newExpiry: ClusterCore.Instant) async throws {
+    private func arm(until newExpiry: ClusterCore.Instant, fences: Bool = true) async throws {
         // The expiry goes to the node in the node's own time, counted from an earlier reading of its clock. So a
         // statement that is delayed on its way does not extend the lease.
         let clock = try await runner.query("SELECT UNIX_TIMESTAMP(SYSDATE(6))").scalar ?? ""
         let milliseconds = Int(newExpiry.duration(since: Consensus.now) / .milliseconds(1))
         guard Double(clock) != nil, milliseconds > 0 else { throw KeeperError.wrongState("the lease has expired") }
-        expiry = max(expiry, newExpiry)
-        let statement = Self.statement(issuedAt: clock, milliseconds: milliseconds)
+        if fences { expiry = max(expiry, newExpiry) }
+        let statement = Self.statement(issuedAt: clock, milliseconds: milliseconds, fences: fences)
         // Whether it started is checked below, and nobody waits for its end.
         try sleepers.enqueue { _ = try? $0.get().query(statement) }
         let limit = ContinuousClock.now + Self.deadline
@@ -115,7 +111,7 @@ final class NodeWatchdog {
     private nonisolated static let issueTime = "SUBSTRING(INFO, 21, 17)"
 
     /// `SET GLOBAL read_only` waits for running writes and table locks. After a second, their connections are killed.
-    private nonisolated static func statement(issuedAt clock: String, milliseconds: Int) -> String {
+    private nonisolated static func statement(issuedAt clock: String, milliseconds: Int, fences: Bool) -> String {
         let left = "\(clock) + \(milliseconds) / 1000 - UNIX_TIMESTAMP(SYSDATE(6))"
         return """
             BEGIN NOT ATOMIC
@@ -126,7 +122,7 @@ final class NodeWatchdog {
                 DO 'wolfscale lease \(clock)', SLEEP(GREATEST(0, \(left)));
               END WHILE;
               SET superseded = EXISTS (SELECT 1 \(running) AND \(issueTime) > '\(clock)');
-              IF superseded IS NOT TRUE THEN
+              IF \(fences) AND superseded IS NOT TRUE THEN
                 SET GLOBAL read_only = ON;
                 IF NOT @@GLOBAL.read_only THEN
                   SET rejects = @@GLOBAL.wsrep_reject_queries;

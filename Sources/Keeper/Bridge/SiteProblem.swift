@@ -9,7 +9,7 @@ package struct SiteProblem: Sendable, Equatable {
     /// What a person can do.
     package var advice: String?
     /// The site works, but some writes do not cross the bridge. Load balancers must keep using it.
-    var isAlarm = false
+    package var isAlarm = false
 
     /// What is known of the site at one moment.
     struct View: Sendable, Equatable {

@@ -20,13 +20,15 @@ public struct ReplicationFilter: Sendable, Hashable {
 
     /// - Parameter channel: The row of `SHOW ALL SLAVES STATUS` for the bridge's channel, which can have filters of its own.
     public static func read(_ session: SQLSession, channel: [String: String]? = nil) throws(SQLError) -> [Self] {
+        var values = try DatabaseProbe.variables(session, variables.map(\.key))
         // Before MariaDB 11.2, the binlog filters are no variables.
-        let names = variables.map(\.key).filter { !$0.hasPrefix("binlog_") }
-        let columns = names.map { "CAST(@@GLOBAL.\($0) AS CHAR) AS \($0)" }.joined(separator: ", ")
-        var values = try session.query("SELECT \(columns)").dictionaries.first ?? [:]
-        values["wsrep_gtid_mode"] = values["wsrep_gtid_mode"] == "0" ? "OFF" : "ON"
-        for (column, value) in try session.query("SHOW MASTER STATUS").dictionaries.first ?? [:] {
-            values[column.lowercased()] = value
+        do throws(SQLError) {
+            for (column, value) in try session.query("SHOW MASTER STATUS").dictionaries.first ?? [:] {
+                values[column.lowercased()] = value
+            }
+        } catch {
+            // The checks report an account that lacks privileges.
+            guard error.kind == .server else { throw error }
         }
         return find(in: values, channel: channel ?? [:])
     }

@@ -130,10 +130,12 @@ public final class BridgeLab: @unchecked Sendable {
     public func waitUntilLeased(_ node: GaleraNode) throws {
         let session = try node.administrator()
         defer { session.close() }
-        try Lab.eventually("\(node.name) has a lease") {
-            try session.query("SELECT 1 FROM information_schema.PROCESSLIST WHERE INFO LIKE 'DO ''wolfscale lease%'")
-                .scalar != nil
-        }
+        try Lab.eventually("\(node.name) has a lease") { try Self.isLeased(session) }
+    }
+
+    public static func isLeased(_ session: SQLSession) throws -> Bool {
+        try session.query("SELECT 1 FROM information_schema.PROCESSLIST WHERE INFO LIKE 'DO ''wolfscale lease%'").scalar
+            != nil
     }
 
     /// The agent whose site takes writes, and its cluster.
