@@ -139,18 +139,21 @@ package struct SitePreparation {
         var login = node.login
         (login.user, login.password) = (user, password)
         if try isLimitedAndComplete(login) { return }
-        let secret = try node.session.escape(password)
-        try node.session.query("SET SESSION wsrep_on = OFF, sql_log_bin = 0")
+        // A session of its own. On MariaDB 11.8, one that switches wsrep_on back on can send write sets that the other nodes
+        // cannot read, and they leave the cluster.
+        let session = try SQLSession(node.login)
+        defer { session.close() }
+        let secret = try session.escape(password)
+        try session.query("SET SESSION wsrep_on = OFF, sql_log_bin = 0")
         for host in hosts {
             let account = "\(SQLSession.quoted(user))@\(SQLSession.quoted(host))"
-            try node.session.query("CREATE USER IF NOT EXISTS \(account) IDENTIFIED BY '\(secret)'")
-            try node.session.query("ALTER USER \(account) IDENTIFIED BY '\(secret)'")
-            try node.session.query("GRANT ALL PRIVILEGES ON *.* TO \(account) WITH GRANT OPTION")
+            try session.query("CREATE USER IF NOT EXISTS \(account) IDENTIFIED BY '\(secret)'")
+            try session.query("ALTER USER \(account) IDENTIFIED BY '\(secret)'")
+            try session.query("GRANT ALL PRIVILEGES ON *.* TO \(account) WITH GRANT OPTION")
         }
-        try node.session.query("SET SESSION wsrep_on = ON, sql_log_bin = 1")
         say("\(node.name): made the account \(user) for \(hosts.joined(separator: ", "))")
-        let unlimited = try node.session.query(
-            "SELECT 1 FROM mysql.global_priv WHERE User = '\(try node.session.escape(user))' AND Host = '%'")
+        let unlimited = try session.query(
+            "SELECT 1 FROM mysql.global_priv WHERE User = '\(try session.escape(user))' AND Host = '%'")
         guard unlimited.scalar != nil else { return }
         // Views, routines and other programs may depend on it.
         say(

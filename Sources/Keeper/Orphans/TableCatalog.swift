@@ -29,7 +29,9 @@ struct TableDefinition {
         guard matches(change.table) else {
             return "\(name.dotted) has other columns than when the row was written, or hidden ones"
         }
-        return change.isComplete ? nil : "a row of \(name.dotted) was logged without binlog_row_image = FULL"
+        // MariaDB 11.8 leaves virtual columns out of some images.
+        return change.hasValues(for: storedColumns)
+            ? nil : "a row of \(name.dotted) was logged without binlog_row_image = FULL"
     }
 
     /// The unique keys that identify `row`: those without a NULL.

@@ -32,7 +32,7 @@ public final class GaleraNode: Sendable {
     public var data: String { folder + "/data" }
     var socket: String { folder + "/s.sock" }
     private var pidFile: String { folder + "/process" }
-    public var log: String { folder + "/err" }
+    public var log: String { folder + "/error.log" }
     public var address: String { "\(place.host):\(port)" }
     private var groupAddress: String { "\(place.host):\(groupPort)" }
 

@@ -68,9 +68,11 @@ public struct RowChange: Sendable {
     public var before: [LoggedValue]? { beforeImage.map(values) }
     /// The row after the change; nil for a delete.
     public var after: [LoggedValue]? { afterImage.map(values) }
-    /// Whether the images have all columns.
-    public var isComplete: Bool {
-        [beforeImage, afterImage].allSatisfy { $0 == nil || $0?.columns.count == table.columns.count }
+    /// Whether each image has all of these columns.
+    public func hasValues(for columns: [Int]) -> Bool {
+        [beforeImage, afterImage].compactMap(\.self).allSatisfy { image in
+            image.columns.count == table.columns.count || Set(image.columns).isSuperset(of: columns)
+        }
     }
     /// False when the session had `foreign_key_checks` off. Then nothing cascades either.
     public var checksForeignKeys: Bool { flags & Self.noForeignKeyChecks == 0 }
