@@ -94,7 +94,7 @@ struct BridgeLeaseTests {
             #expect(throws: Never.self) { try insert(id, client) }
             return try !BridgeLab.isLeased(administrator)
         }
-        // The two agents still vote. The site keeps the writes that it takes while its agent is away.
+        // The two agents still vote. The site keeps the writes that it takes while its agent is down.
         lab.agentA.endAgent(SIGKILL)
         try insert(id + 1, client)
         try lab.agentA.start(.again)

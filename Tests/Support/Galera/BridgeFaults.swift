@@ -17,7 +17,7 @@ public enum BridgeFault: String, CaseIterable, Sendable {
     case redefined
     /// The site that is fed gets the other one's data anew.
     case reloaded
-    /// The primary site's agent is away for longer than an election timeout and a lease.
+    /// The primary site's agent is offline for longer than an election timeout and a lease.
     case primaryAgentLost, primaryAgentFrozen, primaryAgentCutOff
     /// It is stopped and started cleanly, which must not move the site.
     case primaryAgentRestarted

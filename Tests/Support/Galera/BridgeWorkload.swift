@@ -143,10 +143,10 @@ public final class BridgeWorkload: @unchecked Sendable {
         let session = try node.administrator()
         defer { session.close() }
         var present: Set<UInt64> = []
-        let told = Set(commits.map(\.id))
+        let confirmed = Set(commits.map(\.id))
         try session.stream("SELECT id FROM \(LabNode.schema).appends") { row in
             if let text = row[0], let id = UInt64(text) { present.insert(id) }
         }
-        return told.subtracting(present).sorted()
+        return confirmed.subtracting(present).sorted()
     }
 }
