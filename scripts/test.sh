@@ -38,7 +38,7 @@ drivers=/DriverMatrixTests/
 exclusive="$drivers|/(PacketWANTests/|TCPRelayTests/|theLogCrossesOnce)"
 # These test commands, messages and pages, or mostly wait for Galera. They use the quick build, while the release build runs.
 beside_build='/(BadInputTests/|ConsolePageTests/|ServiceTests/|StoryTests/|UpgradeTests/|aSiteThatWasSetBack|whatStopsTheApplier'
-beside_build+='|theNewPrimarySiteStaysOpen|withAWitnessTheOtherSite|BridgeSafetyTests/)'
+beside_build+='|theNewPrimarySiteStaysOpen|withAWitnessTheOtherSite)'
 # These take a minute or more, so they start before the others.
 longest='/(ImportTests|LongLogTests|PrivilegedClientTests|SelfHealingTests|ServerOptionsTests|VerificationTests)/|Bridge'
 # The latest commit in Tests/Fixtures. The rolling upgrade starts from it.
