@@ -81,7 +81,13 @@ extension ServedSite {
         var accepted = galera.acceptedState
         accepted.advance(to: GTIDState(state.gtids.filter { $0.domain == galera.domain }))
         own.galera?.accepted = accepted.description
-        let answer = try await context.askLeader(.readdress(own)).get()
+        var answer = try await context.askLeader(.readdress(own)).get()
+        // After a forced failover, the leader is busy giving the other members their votes back.
+        let limit = ContinuousClock.now + .seconds(10)
+        while case .tryLater = answer, ContinuousClock.now < limit {
+            try await Task.sleep(for: .milliseconds(200))
+            answer = try await context.askLeader(.readdress(own)).get()
+        }
         guard case .done = answer else { throw AgentError("the leader answers \(answer)") }
         // The entry arrives behind all that the primary site has written since the failover.
         var progress = (lsn: consensus.raft.last, at: ContinuousClock.now)

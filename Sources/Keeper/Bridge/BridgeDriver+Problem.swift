@@ -8,7 +8,8 @@ extension BridgeDriver {
     /// What passes by itself is not worth a word.
     private static let passing = Duration.seconds(1)
     private static let captureStillMax = Duration.seconds(2)
-    private static let applierStillMax = Duration.seconds(10)
+    private static let applierPauseMax = Duration.seconds(3)
+    private static let applierStillMax = Duration.seconds(60)
 
     func lookForProblem() {
         let now = ContinuousClock.now
@@ -98,7 +99,8 @@ extension BridgeDriver {
             {
                 return .restarting(reason: reason)
             }
-            return hasBacklog && still >= Self.applierStillMax ? .applying : nil
+            guard hasBacklog, still >= Self.applierPauseMax else { return nil }
+            return still >= Self.applierStillMax ? .applying : .pausing
         case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged, .needsCopy, .stopped:
             _ = standstillClock.look(nil, now: now)
             return nil

@@ -37,7 +37,7 @@ extension BridgeDriver {
     }
 
     package var health: Health {
-        if let problem, !problem.isAlarm { return .failing(reason: problem.reason) }
+        if let problem, !problem.isAlarm, !problem.isBrief { return .failing(reason: problem.reason) }
         if let trouble = bridge.state.trouble { return .failing(reason: named(trouble)) }
         switch bridge.state {
         case .sourcing(.running, _), .following(.running): return .ok

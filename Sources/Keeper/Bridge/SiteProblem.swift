@@ -10,6 +10,8 @@ package struct SiteProblem: Sendable, Equatable {
     package var advice: String?
     /// The site works, but some writes do not cross the bridge. Load balancers must keep using it.
     package var isAlarm = false
+    /// It may end soon, as a long statement does. Load balancers keep using the site meanwhile.
+    var isBrief = false
 
     /// What is known of the site at one moment.
     struct View: Sendable, Equatable {
@@ -57,7 +59,9 @@ package struct SiteProblem: Sendable, Equatable {
         case fetching(reason: String)
         /// The channel was restarted, and has applied nothing since.
         case restarting(reason: String)
-        /// The channel runs and applies nothing.
+        /// The channel runs and has applied nothing for a few seconds.
+        case pausing
+        /// The channel runs and has applied nothing for a minute.
         case applying
     }
 
@@ -196,9 +200,13 @@ package struct SiteProblem: Sendable, Equatable {
             SiteProblem(
                 reason: "the replica channel has applied nothing since it stopped: \(reason)", action: "restarting it",
                 advice: "read the node's error log")
+        case .pausing:
+            SiteProblem(
+                reason: "this site has applied nothing for several seconds, although the log has more",
+                action: "waiting for the applier", isBrief: true)
         case .applying:
             SiteProblem(
-                reason: "this site has applied nothing for over 10 seconds, although the log has more",
+                reason: "this site has applied nothing for over a minute, although the log has more",
                 action: "waiting for the transaction under way",
                 advice: "look for a lock or a long statement by SHOW PROCESSLIST on the node")
         }

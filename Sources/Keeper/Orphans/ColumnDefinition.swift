@@ -13,8 +13,8 @@ struct ColumnDefinition {
     var columnType = ""
     var characterSet: String?
     var octets = 0
-    /// A row image need not have the value of a virtual column.
-    var isVirtual = false
+    /// Virtual or stored. MariaDB 11.8 leaves such columns out of the row images of updates and deletes.
+    var isGenerated = false
 
     /// Longer values are compared by their digest.
     private static let literalBytesMax = 3_072

@@ -107,6 +107,6 @@ struct OrphanApplier {
     }
 
     private static func hashes(_ rows: [[LoggedValue]?], _ table: TableDefinition) -> [Int] {
-        rows.compactMap { $0 }.map { table.hash(table.keys(of: $0).first ?? table.storedColumns, $0) }
+        rows.compactMap { $0 }.map { table.hash(table.keys(of: $0).first ?? table.baseColumns, $0) }
     }
 }

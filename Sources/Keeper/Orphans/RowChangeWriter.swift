@@ -149,7 +149,7 @@ struct RowChangeWriter {
     private func holds(_ row: [LoggedValue], _ table: TableDefinition, _ session: SQLSession) throws(SQLError) -> Bool {
         var added = 0
         if isDryRun {
-            let hash = table.hash(table.storedColumns, row)
+            let hash = table.hash(table.baseColumns, row)
             if let key = table.keys(of: row).first, let known = simulatedRow(table.hash(key, row)) {
                 return known == hash
             }
@@ -191,7 +191,7 @@ struct RowChangeWriter {
     private mutating func simulate(_ change: RowChange, _ table: TableDefinition) {
         for (row, step) in [(change.before, -1), (change.after, 1)] {
             guard let row else { continue }
-            let (keys, hash) = (table.keys(of: row), table.hash(table.storedColumns, row))
+            let (keys, hash) = (table.keys(of: row), table.hash(table.baseColumns, row))
             for key in keys { pending.rows.updateValue(step > 0 ? hash : nil, forKey: table.hash(key, row)) }
             if keys.isEmpty { pending.copies[hash, default: 0] += step }
             if step < 0 { pending.changedTables.insert(table.name) }

@@ -15,7 +15,7 @@ struct TableDefinition {
     var hasTriggers: Bool
 
     /// The columns whose values a row image reliably has.
-    var storedColumns: [Int] { columns.indices.filter { !columns[$0].isVirtual } }
+    var baseColumns: [Int] { columns.indices.filter { !columns[$0].isGenerated } }
 
     func matches(_ logged: LoggedTable) -> Bool { columns.map(\.loggedKind) == logged.columns.map(\.kind) }
 
@@ -29,14 +29,13 @@ struct TableDefinition {
         guard matches(change.table) else {
             return "\(name.dotted) has other columns than when the row was written, or hidden ones"
         }
-        // MariaDB 11.8 leaves virtual columns out of some images.
-        return change.hasValues(for: storedColumns)
+        return change.hasValues(for: baseColumns)
             ? nil : "a row of \(name.dotted) was logged without binlog_row_image = FULL"
     }
 
     /// The unique keys that identify `row`: those without a NULL.
     func keys(of row: [LoggedValue]) -> [[Int]] {
-        uniqueKeys.filter { $0.allSatisfy { row[$0] != .null && !columns[$0].isVirtual } }
+        uniqueKeys.filter { $0.allSatisfy { row[$0] != .null && !columns[$0].isGenerated } }
     }
 
     func condition(_ key: [Int], _ row: [LoggedValue]) -> String {
@@ -46,7 +45,7 @@ struct TableDefinition {
     /// Holds for the rows that are identical to `row`.
     func condition(identicalTo row: [LoggedValue]) -> String {
         let key = keys(of: row).first.map { [condition($0, row)] } ?? []
-        return (key + storedColumns.map { columns[$0].isIdentical(to: row[$0]) }).joined(separator: " AND ")
+        return (key + baseColumns.map { columns[$0].isIdentical(to: row[$0]) }).joined(separator: " AND ")
     }
 }
 
@@ -102,7 +101,7 @@ struct TableCatalog {
         ).map { row in
             ColumnDefinition(
                 name: row[0] ?? "", dataType: row[1] ?? "", columnType: row[2] ?? "", characterSet: row[3],
-                octets: row[4].flatMap { Int($0) } ?? 0, isVirtual: row[5]?.hasPrefix("VIRTUAL") == true)
+                octets: row[4].flatMap { Int($0) } ?? 0, isGenerated: row[5]?.contains(" GENERATED") == true)
         }
         var keys: [[Int]] = []
         let order = "AND NON_UNIQUE = 0 ORDER BY INDEX_NAME <> 'PRIMARY', INDEX_NAME, SEQ_IN_INDEX"

@@ -32,6 +32,11 @@ import Testing
         #expect(other?.reason.hasPrefix("nothing arrives") == true && other?.advice?.contains("--force") == false)
     }
 
+    @Test func aStalledApplierIsReportedAtOnceAndFailsTheHealthCheckLater() {
+        #expect(find(fed, isSource: false) { $0.standstill = .pausing }?.isBrief == true)
+        #expect(find(fed, isSource: false) { $0.standstill = .applying }?.isBrief == false)
+    }
+
     @Test func aClusterWithoutAPrimaryComponentNeedsAnotherCommand() {
         let problem = find(running, isSource: true) { ($0.noNode, $0.hasNoComponent) = ("a1 is non-primary", true) }
         #expect(problem?.advice?.contains("pc.bootstrap=YES") == true)

@@ -116,6 +116,9 @@ import Testing
             #expect(try scene.results(orphans) == [.applied, .applied, .applied, .applied])
             let isEqual = try scene.rows("SELECT * FROM \(table) ORDER BY id") == written
             #expect(isEqual)
+            // Undoing a delete restores the generated values, also from an image that lacks them.
+            #expect(try scene.undo(try scene.export("DELETE FROM \(table) WHERE id = 13").orphans) == nil)
+            #expect(try scene.rows("SELECT v, s FROM \(table) WHERE id = 13") == "14:15")
         }
     }
 
