@@ -137,8 +137,11 @@ extension ServedSite {
         switching = Task {
             do {
                 if bridge.isHandingOver, !bridge.bridge.isAbandoned, let released = bridge.lease.released() {
-                    // If this fails, the next site waits for the lease to expire.
-                    try? await context.administration.change(to: released)
+                    do { try await context.administration.change(to: released) } catch {
+                        logger.warning(
+                            "cannot release the lease, so the next site waits until it expires",
+                            metadata: ["error": "\(error)"])
+                    }
                 }
                 let membership = consensus.raft.membership
                 if var member = membership[target], member.role == .learner {

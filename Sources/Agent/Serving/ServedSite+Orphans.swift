@@ -77,7 +77,7 @@ extension ServedSite {
         // A log that was cut back has no leader until the next heartbeat.
         try await bridge.awaitLeaderReport()
         guard var own = consensus.raft.membership[identity.number], let galera = own.galera, context.leader != nil
-        else { throw AgentError("no leader is known") }
+        else { throw AgentError(Self.noLeader) }
         var accepted = galera.acceptedState
         accepted.advance(to: GTIDState(state.gtids.filter { $0.domain == galera.domain }))
         own.galera?.accepted = accepted.description
@@ -88,7 +88,9 @@ extension ServedSite {
             try await Task.sleep(for: .milliseconds(200))
             answer = try await context.askLeader(.readdress(own)).get()
         }
-        guard case .done = answer else { throw AgentError("the leader answers \(answer)") }
+        guard case .done = answer else {
+            throw AgentError("the primary site has not recorded the rejoin (\(answer)); run the command again")
+        }
         // The entry arrives behind all that the primary site has written since the failover.
         var progress = (lsn: consensus.raft.last, at: ContinuousClock.now)
         while consensus.raft.membership[identity.number]?.galera != own.galera {
@@ -100,6 +102,8 @@ extension ServedSite {
         }
     }
 
+    private static let noLeader =
+        "the primary site's agent does not answer; check `wolfscale status`, then run the command again"
     private static let noSharedHistory = "the log here no longer has what both sites share"
 
     /// The last entry that a diverged log shares with the cluster's, and the membership there.
@@ -115,14 +119,14 @@ extension ServedSite {
     /// both are the same.
     private func leaveOwnHistory() throws {
         guard consensus.raft.divergedAt != nil else { return }
-        guard leaderReport != nil else { throw AgentError("no leader is known") }
+        guard leaderReport != nil else { throw AgentError(Self.noLeader) }
         guard let (position, membership) = sharedPosition else {
             throw AdministrationError.refused(reason: "\(Self.noSharedHistory): run `wolfscale bridge reload`")
         }
         let state = try consensus.log.state(through: position.lsn)
         consensus.install(Baseline(position: position, membership: membership, state: state), asOf: consensus.raft.term)
         bridge.handle(.logRejoined)
-        context.record("member", "the log goes on after entry \(position.lsn), where both sites are the same")
+        context.record("member", "the log continues after entry \(position.lsn), the last that both sites share")
     }
 }
 

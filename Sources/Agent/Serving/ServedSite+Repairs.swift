@@ -29,7 +29,9 @@ extension ServedSite {
     private func recogniseCluster(acceptingOrphans: Bool) async throws(AdministrationError) {
         do {
             let cluster = try await SiteCluster.find(configuration, bridge)
-            guard let known = bridge.identity else { throw AgentError("this node is no member") }
+            guard let known = bridge.identity else {
+                throw AgentError("this agent is not a member of the bridge; run `wolfscale join` first")
+            }
             let logged = try await bridge.position(through: consensus.raft.last)
             switch try await cluster.history(after: logged) {
             case .continuesLog: return try await reload.setGalera(cluster.renaming(known))

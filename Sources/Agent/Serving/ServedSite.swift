@@ -44,7 +44,9 @@ final class ServedSite: Served, Leadable, NodePart {
             logger.warning("cannot read which events are switched off", metadata: ["error": "\(error)"])
         }
         do { bridge.site.memory = try context.store.load(SiteMemory.self, Self.memoryKey) ?? SiteMemory() } catch {
-            logger.warning("cannot read which Galera nodes were discovered", metadata: ["error": "\(error)"])
+            logger.warning(
+                "cannot read the list of discovered Galera nodes; discovery starts again from [[galera.endpoint]]",
+                metadata: ["error": "\(error)"])
         }
         bridge.begin()
     }
