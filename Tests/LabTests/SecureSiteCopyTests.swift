@@ -80,6 +80,10 @@ private struct SecureSites {
         "INSERT INTO large SELECT seq, REPEAT('),(', IF(seq < 1700, 1, 500)) FROM seq_1_to_2000",
         "INSERT INTO large VALUES (3000, REPEAT('above the packet limit, and it''s escaped', 40000))",
         "CREATE TABLE news (id INT PRIMARY KEY)",
+        """
+        CREATE TABLE faces (id INT PRIMARY KEY, e ENUM('why?', '😀', '😁') NOT NULL DEFAULT '😁', s SET('a', '😀') DEFAULT 'a,😀', \
+        v VARCHAR(4) CHARACTER SET utf16 NOT NULL DEFAULT '''😀?') COLLATE utf8mb4_bin
+        """, "INSERT INTO faces (id, e) VALUES (1, '😀')",
     ]
 
     private static let programs = [
@@ -121,6 +125,7 @@ private struct SecureSites {
                 "SELECT COUNT(*), SUM(CRC32(v)) FROM odd.large", "SELECT HEX(odd.letter()), HEX(c) FROM odd.seen",
                 "SELECT HEX(DEFAULT(b)), UNIX_TIMESTAMP(DEFAULT(t)) FROM odd.invalid", "SHOW GRANTS FOR clerk",
                 "SHOW GRANTS FOR staff",
+                "SELECT HEX(e), HEX(s), HEX(DEFAULT(e)), HEX(DEFAULT(s)), HEX(DEFAULT(v)) FROM odd.faces",
             ] {
                 #expect(try session.query(query).rows == primary.query(query).rows, "\(node.name): \(query)")
             }

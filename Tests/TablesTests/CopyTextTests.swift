@@ -21,9 +21,32 @@ import Testing
         #expect(halves("(1,''),(2,''),\(large)") == [head + "(1,''),(2,'')", head + large])
     }
 
-    @Test func binaryDefaultsBecomeHexadecimal() {
+    @Test func binaryDefaultsBecomeHexadecimal() throws {
         let shown = Array("(`it's` binary(4) DEFAULT '".utf8) + [0xFF] + Array(#"\0''\\' COMMENT 'ä''s')"#.utf8)
-        #expect(CreateTableStatement.text(of: shown) == "(`it's` binary(4) DEFAULT X'ff00275c' COMMENT 'ä''s')")
+        let text = try CreateTableStatement.text(of: shown) { _ in nil }
+        #expect(text == "(`it's` binary(4) DEFAULT X'ff00275c' COMMENT 'ä''s')")
+    }
+
+    @Test func fourByteCharactersInMembersAndDefaultsAreRestored() throws {
+        let shown = """
+            CREATE TABLE `t` (
+              `e``'` enum('a','why?','it''s?') DEFAULT '?' COMMENT '?',
+              `s` set('a','b','?'),
+              `t` text DEFAULT '?',
+              KEY `k` (`s`) COMMENT ' DEFAULT ''?'
+            )
+            """
+        var asked: [CreateTableStatement.Literal] = []
+        let text = try CreateTableStatement.text(of: Array(shown.utf8)) { literal in
+            asked.append(literal)
+            return ["why?", "it's😀", "😁", "😂"][asked.count - 1]
+        }
+        #expect(
+            asked == [
+                .member(column: "`e``'`", number: 2), .member(column: "`e``'`", number: 3),
+                .defaultValue(column: "`e``'`"), .member(column: "`s`", number: 4),
+            ])
+        #expect(text == shown.replacing("s?') DEFAULT '?'", with: "s😀') DEFAULT '😁'").replacing("b','?", with: "b','😂"))
     }
 
     @Test func privilegesOfLaterReleasesAreMasked() {

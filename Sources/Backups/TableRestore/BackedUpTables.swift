@@ -89,8 +89,8 @@ struct BackedUpTables {
         }
         let kind = item.kind == .sequence ? "SEQUENCE" : "TABLE"
         try session.query("USE \(SQLSession.quoted(source.schema))")
-        let shown = try session.query("SHOW CREATE \(kind) \(source.quoted)").rows.first ?? []
-        let text = Self.renamed((shown.count > 1 ? shown[1] : nil) ?? "", kind, source.name, name.quoted)
+        let statement = try CreateTableStatement.read(source.quoted, isSequence: item.kind == .sequence, session)
+        let text = Self.renamed(statement, kind, source.name, name.quoted)
         // Sequences are named with their schema, and come along with it.
         guard case .schema = request.selection else { return text }
         return text.replacing(
