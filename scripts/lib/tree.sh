@@ -18,7 +18,7 @@ need_tree() { # 10.11 | 11.8
     rm -rf "$tree"
     mkdir -p "$tree"
     debootstrap --variant=minbase --include="mariadb-server,mariadb-client,mariadb-backup,galera-4,socat,sysbench,\
-iproute2,nftables,procps,openssl,curl,jq,libsqlite3-0,liblz4-1,libzstd1,libxml2,libmariadb3,libdbd-mysql-perl,\
+galera-arbitrator-4,iproute2,nftables,procps,openssl,curl,jq,libsqlite3-0,liblz4-1,libzstd1,libxml2,libmariadb3,libdbd-mysql-perl,\
 libdbd-mariadb-perl,php-cli,php-mysql,ca-certificates,faketime" "$suite" "$tree" >"$tree.log" 2>&1 ||
         { tail -n 20 "$tree.log" >&2; die "debootstrap failed; see $tree.log"; }
     touch "$tree/complete"

@@ -265,6 +265,7 @@ public struct BridgeFaultInjector {
                     try cluster.restart(node)
                 }
             }
+            try cluster.waitUntilComplete()
         }
         try Lab.eventually("one site is primary, the other follows", within: .seconds(180), every: .milliseconds(200)) {
             for agent in [lab.agentA, lab.agentB] { try repair(agent, mayHaveOrphans: mayHaveOrphans) }

@@ -9,7 +9,7 @@ public final class BridgeLab: @unchecked Sendable {
     public let b: GaleraCluster
     public let agentA: LabNode
     public let agentB: LabNode
-    public let witness: LabNode?
+    public private(set) var witness: LabNode?
     /// The way between the sites, each way one: what A dials to reach B, and B to reach A. Nil without a WAN.
     public private(set) var lines: [TCPRelay] = []
 
@@ -101,6 +101,14 @@ public final class BridgeLab: @unchecked Sendable {
                 return list.count == 3 && list.allSatisfy { ($0["role"] as? String) != "learner" }
             }
         }
+    }
+
+    /// A witness joins the running bridge.
+    public func addWitness(settings: [String: [String]]) throws {
+        let node = try LabNode(id: "witness", folder: folder + "/witness")
+        witness = node
+        try configure(node, "witness", nil, settings)
+        try node.start(.join(joinAddress))
     }
 
     /// An empty cluster of one node joins, and follows.

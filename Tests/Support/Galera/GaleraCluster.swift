@@ -14,6 +14,7 @@ public final class GaleraCluster: @unchecked Sendable {
     private let members = Mutex<[GaleraNode]>([])
     public var nodes: [GaleraNode] { members.withLock { $0 } }
     private var lastNumber = 0
+    private var arbitrator: GuardedProcess?
     /// Of the group communication: shorter than the defaults, as in one datacenter.
     let timeouts: String
     private let options: [String]
@@ -63,6 +64,16 @@ public final class GaleraCluster: @unchecked Sendable {
         return node
     }
 
+    /// Starts garbd, and waits until it is a member.
+    public func addArbitrator() throws {
+        let node = try anyNode()
+        arbitrator = try GuardedProcess([
+            "garbd", "--group", name, "--address", "gcomm://" + node.groupAddress, "--options",
+            "gmcast.listen_addr=tcp://127.0.0.1:\(try FreePort.take())", "--workdir", folder,
+        ])
+        try Lab.eventually("garbd has joined \(name)") { node.component?.size == nodes.count + 1 }
+    }
+
     /// Adds a node by a state transfer, and then removes `old` for good.
     public func replace(_ old: GaleraNode) throws {
         let new = try addNode()
@@ -97,6 +108,17 @@ public final class GaleraCluster: @unchecked Sendable {
         if !wait { return try node.start(joining: nodes) }
         try letGo(of: node)
         try bring(node) { try node.start(joining: nodes) }
+    }
+
+    /// Waits until all nodes are synced in the same view. A node that was frozen reports Synced until it notices that the
+    /// others have expelled it.
+    public func waitUntilComplete() throws {
+        try Lab.eventually("all nodes of \(name) are in one view", every: .milliseconds(200)) {
+            // An expelled node may give up.
+            for node in nodes where !node.isRunning { try restart(node) }
+            let views = Set(try nodes.map { try $0.wsrep("cluster_conf_id") })
+            return views.count == 1 && nodes.allSatisfy { $0.isSynced && $0.component?.size == nodes.count }
+        }
     }
 
     /// A killed node that comes back while the others are still about to throw it out can cost them their primary component.
@@ -211,5 +233,8 @@ public final class GaleraCluster: @unchecked Sendable {
         return try session.query("SELECT @@global.gtid_binlog_pos").scalar ?? ""
     }
 
-    public func remove() { for node in nodes { node.kill() } }
+    public func remove() {
+        arbitrator?.kill()
+        for node in nodes { node.kill() }
+    }
 }

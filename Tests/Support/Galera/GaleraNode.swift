@@ -34,7 +34,7 @@ public final class GaleraNode: Sendable {
     private var pidFile: String { folder + "/process" }
     public var log: String { folder + "/error.log" }
     public var address: String { "\(place.host):\(port)" }
-    private var groupAddress: String { "\(place.host):\(groupPort)" }
+    var groupAddress: String { "\(place.host):\(groupPort)" }
 
     init(name: String, folder: String, place: Place = .loopback) throws {
         self.name = name
