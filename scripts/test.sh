@@ -37,13 +37,13 @@ quick="[./]($quick)[/(]"
 drivers=/DriverMatrixTests/
 exclusive="$drivers|/(PacketWANTests/|TCPRelayTests/|theLogCrossesOnce)"
 # These test commands, messages and pages, or mostly wait for Galera. They use the quick build, while the release build runs.
-beside_build='/(BadInputTests/|ConsolePageTests/|ServiceTests/|StoryTests/|UpgradeTests/|aSiteThatWasSetBack|whatStopsTheApplier'
+beside_build='/(BadInputTests/|ConsolePageTests/|ServiceTests/|StoryTests/|(Bridge)?UpgradeTests/|aSiteThatWasSetBack|whatStopsTheApplier'
 beside_build+='|theNewPrimarySiteStaysOpen|withAWitnessTheOtherSite)'
 # These take a minute or more, so they start before the others.
 longest='/(ImportTests|LongLogTests|PrivilegedClientTests|SelfHealingTests|ServerOptionsTests|VerificationTests)/|Bridge'
-# The latest commit in Tests/Fixtures. The rolling upgrade starts from it.
+# The latest commit in Tests/Fixtures. The rolling upgrades start from it.
 previous_release=653148e
-upgrade=agentsOfAnEarlierReleaseAreReplacedWhileWritesGoOn
+upgrades=agentsOfAnEarlierRelease
 
 install_packages() {
     need_swift
@@ -114,8 +114,8 @@ build_previous_release() {
         build_commit $previous_release
         export WOLFSCALE_LAB_PREVIOUS=$root/.build/releases/$previous_release/wolfscale
     else
-        record skipped $upgrade "needs the git history"
-        sed -i "/$upgrade/d" "$logs/tests"
+        record skipped $upgrades "needs the git history"
+        sed -i "/$upgrades/d" "$logs/tests"
     fi
 }
 
@@ -216,7 +216,7 @@ select_tests() {
     grep -P -- "$1" "$logs/tests" >"$logs/selected" || die "no test matches \"$1\"; \`swift test list\` prints all names"
     mv "$logs/selected" "$logs/tests"
     if lab_tests | grep -vE "$quick" >/dev/null; then stage "install drivers and tools" need_slow_test_tools; fi
-    if grep -q $upgrade "$logs/tests"; then stage "build the previous release" build_previous_release; fi
+    if grep -q $upgrades "$logs/tests"; then stage "build the previous release" build_previous_release; fi
     if [ $release = yes ]; then
         stage "release build" build --product wolfscale
         use_release_agent

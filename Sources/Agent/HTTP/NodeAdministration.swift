@@ -59,7 +59,12 @@ struct NodeAdministration: ClusterAdministration {
         try requireLeader()
         let membership = node.consensus.raft.membership
         guard let member = membership[id: id] else { throw .notFound(reason: "there is no member \(id)") }
-        guard node.site == nil else { throw .refused(reason: "a bridge gives its members their roles by itself") }
+        // A move lends a vote, and a site that votes alone counts as the one that took the last writes.
+        if let site = node.site, site.state != .primary || membership.members.contains(where: { $0.voteIsLent == true })
+        {
+            throw .refused(
+                reason: "a bridge's roles change only while its primary site takes writes and no switchover runs")
+        }
         if request.role == .voter, membership.standsBy(member.site) {
             throw .refused(
                 reason:
