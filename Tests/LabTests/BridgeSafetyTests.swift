@@ -27,6 +27,8 @@ struct BridgeSafetyTests {
             let a1 = lab.a.nodes[0]
             let a2 = try lab.a.addNode()
             try lab.start()
+            // It has no database, so it neither needs a fence nor blocks a move.
+            try lab.a.addArbitrator()
             try BridgeWorkload.prepare(lab.a)
             try waitForStatus(lab.agentA, begins: "Healthy", with: a2.address)
             #expect(try command(lab.agentA, "validate").contains("\(a2.address) is set as a bridge needs it"))
@@ -63,11 +65,45 @@ struct BridgeSafetyTests {
         try BridgeTests.withBridge("bridge-alarms", nodes: 1) { lab in
             try BridgeWorkload.prepare(lab.a)
             try waitForStatus(lab.agentA, begins: "Healthy")
+            try aWriteAtTheStandbySiteIsAnAlarmUntilItIsApplied(lab)
+            try aMoveToASiteThatDoesNotCatchUpIsRefused(lab)
             try filtersAreRefused(lab)
             try aWriteSetLimitIsNamedAndTheLagGrows(lab)
             try writesAfterABootstrapAreShipped(lab)
             try aForeignDomainIsAnAlarmUntilTheOtherSiteHasIt(lab)
         }
+    }
+
+    private func aWriteAtTheStandbySiteIsAnAlarmUntilItIsApplied(_ lab: BridgeLab) throws {
+        try lab.waitUntilEqualPositions(from: lab.a)
+        // Maintenance changes no data.
+        try lab.b.nodes[0].administrator().query("ANALYZE TABLE \(LabNode.schema).appends")
+        try Lab.eventually("it is accepted") { lab.tail(lab.agentB).contains("has logged maintenance") }
+        #expect(!lab.tail(lab.agentB, lines: .max).contains("was written at this site"))
+        try lab.b.nodes[0].administrator().query("INSERT INTO \(LabNode.schema).appends VALUES (900, 'b1', 'stray')")
+        try waitForStatus(lab.agentA, begins: "Degraded", with: "was written at this site")
+        #expect(try MetricsCheck.read(lab.agentB).value("wolfscale_bridge_misses_writes") == 1)
+        let refusal = try command(lab.agentA, "switchover", "--to", "agent-b", expecting: 1)
+        #expect(refusal.contains("was written at this site"), "\(refusal)")
+        _ = try command(lab.agentB, "bridge", "retry")
+        try lab.waitUntil(lab.agentB, is: "diverged")
+        #expect(try command(lab.agentB, "orphans", "show").contains("note='stray'"))
+        _ = try command(lab.agentB, "orphans", "apply")
+        try waitForStatus(lab.agentA, begins: "Healthy")
+        #expect(try lab.a.nodes[0].client().query("SELECT note FROM appends WHERE id = 900").scalar == "stray")
+    }
+
+    private func aMoveToASiteThatDoesNotCatchUpIsRefused(_ lab: BridgeLab) throws {
+        try lab.waitUntilEqualPositions(from: lab.a)
+        let (writer, reader) = (try lab.a.nodes[0].client(), try lab.b.nodes[0].client())
+        try reader.query("LOCK TABLES appends READ")
+        try writer.query("INSERT INTO appends VALUES (901, 'a1', '')")
+        try waitForStatus(lab.agentA, begins: "Degraded", with: "has applied nothing")
+        let refusal = try command(lab.agentA, "switchover", "--to", "agent-b", expecting: 1)
+        #expect(refusal.contains("has not applied its backlog"), "\(refusal)")
+        try writer.query("INSERT INTO appends VALUES (902, 'a1', '')")
+        try reader.query("UNLOCK TABLES")
+        try waitForStatus(lab.agentA, begins: "Healthy")
     }
 
     private func filtersAreRefused(_ lab: BridgeLab) throws {

@@ -25,6 +25,7 @@ extension ServedSite {
         case .drain, .abandon: break
         }
         let isAbandoned = decision == .abandon
+        if !isAbandoned { try await awaitReadiness(of: target, requiresHealth: move.source == .running) }
         if request.dryRun == true {
             return SwitchoverResult(
                 leaderID: target.id, term: consensus.raft.term,
@@ -32,7 +33,6 @@ extension ServedSite {
                     ? "What was written last at the site of \(move.from) may not be in the log. It will be missing at the site of "
                         + "\(target.id), and is exported when the old site comes back." : nil)
         }
-        if !isAbandoned { await letCatchUp(target) }
         return try await leadership.move(to: target.number, abandoning: isAbandoned)
     }
 
@@ -71,12 +71,37 @@ extension ServedSite {
             to: target.id)
     }
 
-    /// Nobody can write until the other site has applied the rest, so there should be little of it.
-    private func letCatchUp(_ target: Member) async {
-        let deadline = ContinuousClock.now + .seconds(10)
-        while case .ready(let behind) = targetSite(target), behind > 200, ContinuousClock.now < deadline {
-            do { try await Task.sleep(for: .milliseconds(50)) } catch { return }
+    /// Writes pause until the target has applied the rest. So a move starts only if the target applies the present backlog
+    /// within seconds. (I9)
+    ///
+    /// - Parameter requiresHealth: Refuses a target with an alarm, such as a filter: its data may differ.
+    private func awaitReadiness(of target: Member, requiresHealth: Bool) async throws(AdministrationError) {
+        let goal = consensus.raft.committed
+        let deadline = ContinuousClock.now + Self.catchUpTimeMax
+        func obstacle() -> String? {
+            if position(of: target) < goal {
+                return "writes would pause for too long: \(target.id) has not applied its backlog within "
+                    + "\(Self.catchUpTimeMax.components.seconds) s. Try again when `wolfscale status` shows a smaller lag"
+            }
+            guard requiresHealth, let trouble = context.reports[target.number]?.content.site?.trouble else {
+                return nil
+            }
+            return "the site of \(target.id) is not ready: \(trouble). `wolfscale status` says what to do"
         }
+        while obstacle() != nil || consensus.raft.last - position(of: target) > 200, ContinuousClock.now < deadline {
+            do { try await Task.sleep(for: .milliseconds(50)) } catch {
+                throw .refused(reason: "the request was cancelled")
+            }
+        }
+        if let reason = obstacle() { throw .refused(reason: reason) }
+    }
+
+    private static let catchUpTimeMax = Duration.seconds(10)
+
+    /// The last entry that the member's agent has stored, and its site has applied.
+    private func position(of member: Member) -> LSN {
+        let applied = context.reports[member.number]?.content.applied ?? .zero
+        return min(consensus.raft.progress(of: member.number)?.match ?? .zero, applied)
     }
 
     private func targetSite(_ member: Member) -> SiteMove.Target {
@@ -84,8 +109,7 @@ extension ServedSite {
         guard report.database == .replica else {
             return .troubled(reason: report.site?.trouble ?? "it is \(report.database)")
         }
-        let match = consensus.raft.progress(of: member.number)?.match ?? .zero
-        return .ready(behind: consensus.raft.last - min(match, report.applied))
+        return .ready(behind: consensus.raft.last - position(of: member))
     }
 
     /// Makes this node the cluster by itself: the other site is lost. What it confirmed and this log has not is lost with it, or will be
@@ -127,6 +151,22 @@ extension ServedSite {
     }
 
     // MARK: Who votes
+
+    /// Two voters give no automatic failover, and the loss of either one fences the primary site.
+    var voteWarning: String? {
+        let membership = consensus.raft.membership
+        let isSettled = membership.members.allSatisfy { $0.voteIsLent != true && $0.promoteTo == nil }
+        guard membership.voters.count == 2, isSettled, let leader = consensus.raft.leader,
+            let standby = membership.members.first(where: { $0.role.hasDatabase && $0.number != leader })
+        else { return nil }
+        guard membership.voters.contains(where: { $0.role == .witness }) else {
+            return
+                "two agents vote without a witness, so a link failure fences the primary site. Add a witness, or run "
+                + "`wolfscale members role \(standby.id) learner`"
+        }
+        return "\(standby.id) has no vote, so its site cannot take over automatically. Run "
+            + "`wolfscale members role \(standby.id) voter`"
+    }
 
     /// Without a witness the other site's agent gets its vote at the last moment, so that its loss never stops the log.
     func databaseHandsOver(to wanted: NodeNumber?) {

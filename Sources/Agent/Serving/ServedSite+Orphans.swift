@@ -71,8 +71,7 @@ extension ServedSite {
                 + "Stop the clients that ignore read_only, and run the command again")
     }
 
-    /// Records in the membership that the site's own transactions through `state` are not expected in the log.
-    private func accept(through state: GTIDState) async throws {
+    func accept(through state: GTIDState) async throws {
         try leaveOwnHistory()
         // A log that was cut back has no leader until the next heartbeat.
         try await bridge.awaitLeaderReport()

@@ -94,7 +94,7 @@ final class ServedSite: Served, Leadable, NodePart {
     var lagSeconds: Double? { bridge.lagSeconds }
     var status: NodeStatus.Database { bridge.databaseStatus }
     var health: Health { bridge.health }
-    var warnings: [String] { bridge.warnings + [reload.warning].compactMap { $0 } }
+    var warnings: [String] { bridge.warnings + [reload.warning, voteWarning].compactMap { $0 } }
     var orphans: OrphanExport? { bridge.orphans }
     var comparison: (any RowComparison)? { verification }
 

@@ -93,7 +93,8 @@ extension BridgeDriver {
         logger.error("the export in \(folder.directory) lacks transactions whose binary logs were purged")
     }
 
-    private func read(
+    /// Writes what the node has logged after `start` to the draft's binlog files.
+    func read(
         _ endpoint: SiteEndpoint, _ seen: GaleraObservation, after start: GTIDPosition, to draft: OrphanFolder
     ) async throws {
         func read(from position: GTIDPosition) async throws {

@@ -47,19 +47,7 @@ extension BridgeDriver {
     }
 
     package var warnings: [String] {
-        var warnings: [String] = []
-        if let strayWrite {
-            warnings.append(
-                "transaction \(strayWrite) was written at this site, but only the other site takes writes. Undo it here, or "
-                    + "replication may stop. If you need it, repeat it at the other site. (read_only does not stop administrators.)"
-            )
-        }
-        warnings += site.unreachableMembers
-        warnings += fencingWarnings
-        warnings += errantWarnings
-        warnings += eventFailures
-        warnings += settingFindings.map(\.message)
-        return warnings
+        site.unreachableMembers + fencingWarnings + errantWarnings + eventFailures + settingFindings.map(\.message)
     }
 
     package func named(_ text: String) -> String {

@@ -37,21 +37,6 @@ enum LocalTransactions {
 
 /// What is said before it does harm: writes that the bridge does not carry, and settings of the Galera nodes that it needs otherwise.
 extension BridgeDriver {
-    /// - Parameters:
-    ///   - own: the last transaction of this cluster's own domain that the best node holds.
-    ///   - logged: the end of the committed log.
-    func noteStray(_ own: GTID?, logged: GTIDPosition) {
-        guard case .following(.running) = bridge.state, let own else { return strayWrite = nil }
-        if logged.covers(own) || consensus.raft.membership.galeraKnown.position.covers(own) { return strayWrite = nil }
-        if strayWrite == own { return }
-        strayWrite = own
-        logger.error(
-            "a transaction was written at this site, but only the other site takes writes; undo it here",
-            metadata: ["gtid": "\(own)"])
-        delegate?.bridgeRecorded(
-            "stray", "transaction \(own) was written at this site, but only the other site takes writes")
-    }
-
     /// What only some of the nodes hold, in domains that are no cluster's. (A domain from before Galera is on all of them.)
     var errantWarnings: [String] {
         let nodes = site.endpoints.filter(\.isReachable).compactMap { endpoint in

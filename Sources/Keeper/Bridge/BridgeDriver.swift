@@ -22,6 +22,8 @@ package protocol BridgeDriverDelegate: AnyObject {
     func bridgeRecorded(_ kind: String, _ reason: String)
     func siteEventsChanged(_ events: SiteEvents)
     func siteMemoryChanged(_ memory: SiteMemory)
+    /// Records in the membership that the site's own transactions through `state` are not expected in the log.
+    func accept(through state: GTIDState) async throws
 }
 
 /// Carries out what ``Bridge`` orders, one order at a time, and reports what came of it.
@@ -67,6 +69,7 @@ package final class BridgeDriver {
     private var measuring: Task<Void, Never>?
     /// The last transaction that this site wrote itself although it is fed; nil when there is none.
     var strayWrite: GTID?
+    var strayCheck: Task<Void, Never>?
     /// What the nodes' settings lack, as last looked up.
     var settingFindings: [Check] = []
     var checking: Task<Void, Never>?
@@ -143,6 +146,8 @@ package final class BridgeDriver {
         known = GTIDPosition()
         applied = .zero
         handle(.retry)
+        // The next start of the channel compares the site with the log, and exports what it has written.
+        if strayWrite != nil, let holder { handle(.channelLost(holder, reason: "this site has writes of its own")) }
     }
 
     /// Leaves the cluster as it is: it goes on without the bridge, and a channel goes on with what it was sent.
@@ -152,6 +157,7 @@ package final class BridgeDriver {
         leasing?.cancel()
         measuring?.cancel()
         checking?.cancel()
+        strayCheck?.cancel()
         eventsTask?.cancel()
         capture.detach()
         site.stop()
@@ -245,7 +251,7 @@ package final class BridgeDriver {
                 }
                 if let self {
                     self.applied = max(self.applied, found)
-                    self.noteStray(own, logged: logged)
+                    self.checkForStrayWrites(own, logged: logged)
                 }
             } catch { self?.logger.debug("the applied position is not known", metadata: ["error": "\(error)"]) }
             self?.measuring = nil

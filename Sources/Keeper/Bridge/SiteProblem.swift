@@ -38,6 +38,8 @@ package struct SiteProblem: Sendable, Equatable {
         var filters: [Filter] = []
         /// The last transaction of each GTID domain that the other site does not get.
         var unshipped: [GTID] = []
+        /// The last transaction that was written at this site while it was the standby.
+        var strayWrite: GTID?
     }
 
     struct AwaitedLease: Sendable, Equatable {
@@ -135,6 +137,14 @@ package struct SiteProblem: Sendable, Equatable {
                 reason: "on \(filter.node), \(filter.setting.effect)",
                 advice: "\(filter.setting.remedy). Then run `wolfscale verify`, and if the sites differ, \(reload)",
                 isAlarm: true)
+        }
+        if let gtid = view.strayWrite {
+            return SiteProblem(
+                reason:
+                    "transaction \(gtid) was written at this site, but only the other site takes writes, and lacks it",
+                advice:
+                    "run `wolfscale bridge retry` there to export it, then `wolfscale orphans show`. read_only does not "
+                    + "stop administrators", isAlarm: true)
         }
         guard !view.unshipped.isEmpty else { return nil }
         return SiteProblem(
