@@ -152,6 +152,18 @@ struct BridgeMoveTests {
             try lab.switchOver(to: c.agent, at: lab.agentA)
             try write(4, at: c.cluster)
 
+            // A site that was offline gets C's last write, although C has accepted a later GTID of its own meanwhile.
+            try lab.b.nodes[0].stop()
+            try c.cluster.nodes[0].client().query("INSERT INTO appends VALUES (40, 'c', '')")
+            try lab.switchOver(to: lab.agentA, at: c.agent)
+            try lab.waitUntil(c.agent, is: "replica")
+            try c.cluster.nodes[0].administrator().query("ANALYZE TABLE \(LabNode.schema).appends")
+            try Lab.eventually("all agents know") { lab.tail(c.agent).contains("has logged maintenance") }
+            try lab.b.start()
+            try write(41, at: lab.a)
+            try lab.switchOver(to: c.agent, at: lab.agentA)
+            try write(42, at: c.cluster)
+
             let stray = try lab.b.nodes[0].administrator()
             try stray.query("SET SESSION wsrep_on = OFF, sql_log_bin = 0")
             try stray.query("INSERT INTO \(LabNode.schema).appends VALUES (99, 'b', '')")

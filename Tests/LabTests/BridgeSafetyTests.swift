@@ -56,6 +56,18 @@ struct BridgeSafetyTests {
             try lab.waitUntilEqualPositions(from: lab.b)
             try lab.switchOver(to: lab.agentA, at: lab.agentB)
             try a2.client().query("INSERT INTO appends VALUES (2, 'a2', '')")
+
+            // A node takes the name of one that is gone, at another address.
+            lab.a.forget(a1)
+            lab.a.removeArbitrator()
+            let a3 = try lab.a.addNode()
+            try lab.a.restart(a3)
+            try waitForStatus(lab.agentA, begins: "Healthy", with: a3.address)
+            try a3.stop()
+            lab.a.forget(a3)
+            let successor = try lab.a.addNode(named: a3.name)
+            try lab.a.restart(successor)
+            try waitForStatus(lab.agentA, begins: "Healthy", with: successor.address)
             try lab.waitUntilEqualPositions(from: lab.a)
             try lab.requireEqual()
         }

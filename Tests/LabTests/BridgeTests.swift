@@ -364,6 +364,30 @@ struct BridgeTests {
             try lab.a.nodes[1].client().query("INSERT INTO appends VALUES (22, 'a1', 'is back')")
             try lab.waitUntilEqualPositions(from: lab.a)
             #expect(try lab.requireEqual() >= 23)
+            try aWriteThatOnlyTheOldPrimarysLogHasIsExported(lab)
         }
+    }
+
+    /// Site A fails with a write that it has not shipped, and is restored from a backup that lacks the write.
+    private func aWriteThatOnlyTheOldPrimarysLogHasIsExported(_ lab: BridgeLab) throws {
+        let backup = try lab.a.backUp(lab.a.nodes[2])
+        lab.agentB.endAgent(SIGKILL)
+        let committed = try lab.agentA.status().log.committedLsn
+        try lab.a.nodes[0].client().query("INSERT INTO appends VALUES (24, 'a1', 'only in the log')")
+        try Lab.eventually("the log has it") { try lab.agentA.status().log.committedLsn > committed }
+        lab.agentA.endAgent(SIGKILL)
+        try lab.agentB.start(.again)
+        try Lab.eventually("site B takes over", every: .milliseconds(300)) {
+            let command = ["switchover", "--force", "--yes", "--config", lab.agentB.configuration]
+            try Lab.run(Lab.agent, command, expecting: nil)
+            return try lab.agentB.status().database.writable
+        }
+        try lab.a.restore(backup)
+        try lab.agentA.start(.again)
+        try lab.waitUntil(lab.agentA, is: "replica")
+        let shown = try Lab.run(Lab.agent, ["orphans", "apply", "--config", lab.agentA.configuration]).output
+        #expect(shown.contains(": 1 applied"), "\(shown)")
+        try lab.waitUntilEqualPositions(from: lab.b)
+        #expect(try lab.requireEqual() >= 24)
     }
 }

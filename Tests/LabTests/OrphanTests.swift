@@ -74,8 +74,61 @@ struct OrphanTests {
 
             try aStrayWriteIsDiscarded(lab, b)
             try theConflictingRowIsShown(lab, b)
+            try aCorrectionIsNeverAppliedToThePrimary(lab, b)
             try lab.switchOver(to: lab.agentA, at: lab.agentB)
+            try aDivergedSiteTakesOverFromALostPrimary(lab)
         }
+    }
+
+    private func aCorrectionIsNeverAppliedToThePrimary(_ lab: BridgeLab, _ primary: SQLSession) throws {
+        let table = "\(LabNode.schema).appends"
+        let (unlogged, logged) = (try lab.a.nodes[0].administrator(), try lab.a.nodes[0].administrator())
+        try unlogged.query("SET SESSION wsrep_on = OFF, sql_log_bin = 0")
+        for id in [9100, 9101] {
+            try unlogged.query("INSERT INTO \(table) VALUES (\(id), 'b', 'same')")
+            try primary.query("INSERT INTO \(table) VALUES (\(id), 'b', 'same')")
+            try lab.waitUntil(lab.agentA, is: "faulted")
+            try logged.query("DELETE FROM \(table) WHERE id = \(id)")
+            // The manual's single command works too.
+            if id == 9100 {
+                try Self.command(lab.agentA, "bridge", "retry")
+                try lab.waitUntil(lab.agentA, is: "diverged")
+                #expect(try Self.command(lab.agentA, "orphans", "apply", expecting: 1).contains("--accept-orphans"))
+            }
+            try Self.command(lab.agentA, "bridge", "retry", "--accept-orphans")
+            try lab.waitUntilEqualPositions(from: lab.b)
+            #expect(try primary.query("SELECT note FROM \(table) WHERE id = \(id)").scalar == "same")
+        }
+        try lab.requireEqual()
+        #expect((try lab.status(lab.agentA)["orphans"] as? [Any])?.isEmpty == true)
+    }
+
+    private func aDivergedSiteTakesOverFromALostPrimary(_ lab: BridgeLab) throws {
+        try lab.waitUntil(lab.agentB, is: "replica")
+        let standby = try lab.b.nodes[0].administrator()
+        func rows() throws -> String? {
+            try standby.query("SELECT SUM(id) FROM \(LabNode.schema).appends WHERE id IN (1e5, 2e5)").scalar
+        }
+        try standby.query("INSERT INTO \(LabNode.schema).appends VALUES (100000, 'b', 'stray')")
+        try Lab.eventually("the site has diverged", every: .milliseconds(300)) {
+            try Self.command(lab.agentB, "bridge", "retry")
+            return try lab.agentB.status().database.state == "diverged"
+        }
+        try lab.a.nodes[0].client().query("INSERT INTO appends VALUES (200000, 'a', 'in the log')")
+        try Lab.eventually("site B's agent has the write") {
+            try MetricsCheck.read(lab.agentB).value("wolfscale_log_apply_lag_seconds") ?? 0 > 1
+        }
+        lab.agentA.endAgent(SIGKILL)
+        try Lab.eventually("site B misses the primary") { try Self.command(lab.agentB, "status").hasPrefix("No ") }
+        #expect(
+            try Self.command(lab.agentB, "orphans", "discard", "--yes", expecting: 1).contains("switchover --force"))
+        #expect(try rows() == "100000")
+        #expect(try Self.command(lab.agentB, "switchover", "--force", "--yes").contains("takes no writes until"))
+        #expect(try Self.command(lab.agentB, "orphans", "apply").contains(": 1 applied"))
+        #expect(try rows() == "300000")
+        try lab.agentA.start(.again)
+        try lab.waitUntilEqualPositions(from: lab.b)
+        try lab.requireEqual()
     }
 
     private func aStrayWriteIsDiscarded(_ lab: BridgeLab, _ primary: SQLSession) throws {

@@ -45,6 +45,7 @@ struct NodeAdministration: ClusterAdministration {
         if let reason = membership.obstacle(toRemoving: member, answering: node.context.answeringMembers) {
             throw .refused(reason: reason)
         }
+        if let reason = node.site?.bridge.lease.obstacle(toRemoving: id) { throw .refused(reason: reason) }
         do {
             try await node.context.administration.change(to: membership.removing(member.number))
         } catch let error as ProposeError {

@@ -105,7 +105,8 @@ extension Node {
         // A new member would answer to the old address, and never hear of the new one.
         case .join where consensus.raft.role == .leader && address.readdressed != nil:
             return .tryLater(reason: "the leader has a new address, and is about to tell it")
-        case .join:
+        case .join(let applicant):
+            if let reason = site?.bridge.lease.obstacle(toRemoving: applicant.id) { return .tryLater(reason: reason) }
             let answer = await context.administration.answer(request)
             guard case .welcome(var welcome) = answer else { return answer }
             welcome.isCopyQuicker = await permits.isCopyQuicker()

@@ -60,7 +60,9 @@ extension Node {
     /// Until a person has dealt with them, by `wolfscale orphans` or by removing their folder.
     var orphanRecords: [OrphanRecord] {
         guard let orphans = served.orphans, FileManager.default.fileExists(atPath: orphans.directory) else { return [] }
-        if [.applied, .discarded].contains(OrphanFolder(directory: orphans.directory).summary.state) { return [] }
+        if [.applied, .discarded, .accepted].contains(OrphanFolder(directory: orphans.directory).summary.state) {
+            return []
+        }
         return [
             OrphanRecord(
                 gtids: orphans.gtids, transactions: orphans.count, sqlFile: orphans.directory + "/orphans.sql",

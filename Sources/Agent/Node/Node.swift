@@ -110,6 +110,7 @@ final class Node: NodePart {
         flow.update(context.reports, now: Consensus.now)
         leadership.refresh()
         served.runPeriodicTasks()
+        orphanService.runPeriodicTasks()
         rota.runPeriodicTasks()
         context.sendReport()
         context.onChange?()

@@ -1,4 +1,5 @@
 import APIModel
+import ClusterCore
 import Foundation
 import Keeper
 import Logging
@@ -13,15 +14,43 @@ final class OrphanService: NodePart {
     private let served: any Served
     private let intake = OrphanIntake()
     private var isBusy = false
-
-    private static let exportWaitMax = Duration.seconds(20)
+    private var rejoining: Task<Void, Never>?
 
     init(_ context: NodeContext, served: any Served) {
         self.context = context
         self.served = served
     }
 
-    func stop() { intake.stop() }
+    func stop() {
+        intake.stop()
+        rejoining?.cancel()
+    }
+
+    /// A forced failover leaves the old site diverged even if no write was lost. Then nobody needs to decide anything.
+    func runPeriodicTasks() {
+        guard rejoining == nil, let site, site.isDiverged, let export = site.orphans, export.count == 0 else { return }
+        rejoining = Task {
+            defer { rejoining = nil }
+            do { try await rejoin(site, ifEmpty: OrphanFolder(directory: export.directory)) } catch {
+                logger.warning(
+                    "this cluster holds no orphans, but the site cannot rejoin yet", metadata: ["error": "\(error)"])
+            }
+            try? await Task.sleep(for: .seconds(5))
+        }
+    }
+
+    private func rejoin(_ site: ServedSite, ifEmpty folder: OrphanFolder) async throws {
+        let isEmpty = try await consensus.threads.runIfActive {
+            let summary = folder.summary
+            return summary.transactions == 0 && summary.obstacle == nil && !folder.hasRejoined
+        }
+        guard isEmpty, !isBusy, site.leaderReport != nil else { return }
+        isBusy = true
+        defer { isBusy = false }
+        guard try await site.rejoin(undoing: folder, isDryRun: false) == nil else { return }
+        try await consensus.threads.runIfActive { try folder.setState(.discarded) }
+        logger.notice("this cluster holds no orphans, so the site rejoins")
+    }
 
     private var site: ServedSite? { served as? ServedSite }
 
@@ -38,7 +67,7 @@ final class OrphanService: NodePart {
     // MARK: Commands
 
     func list() async throws -> [OrphanExportSummary] {
-        try await awaitExport()
+        try await site?.awaitExport()
         return try await consensus.threads.runIfActive { [parent] in OrphanFolder.all(in: parent).map(\.summary) }
     }
 
@@ -61,12 +90,31 @@ final class OrphanService: NodePart {
                 throw AdministrationError.refused(
                     reason: "the export \(name) cannot be applied: \(obstacle). Read \(folder.directory)/orphans.sql")
             }
+            if let site, site.isDiverged, consensus.raft.role == .leader {
+                try await open(site, undoing: folder, isDryRun)
+            }
             do {
                 let report = try await OrphanSender(folder, context).apply(isDryRun: isDryRun)
                 return (report, report.conflicts + report.unsupported == 0 ? .applied : .partial)
             } catch {
                 throw AgentError("\(name) is not applied completely: \(error). It is safe to run the command again")
             }
+        }
+    }
+
+    /// A site that has taken over by force is its own primary. It must apply the log first, and the orphans on top of that.
+    private func open(_ site: ServedSite, undoing folder: OrphanFolder, _ isDryRun: Bool) async throws {
+        if let obstacle = try await site.rejoin(undoing: folder, isDryRun: isDryRun) {
+            throw AdministrationError.refused(
+                reason: "\(obstacle). To keep the orphans as they are, run `wolfscale bridge retry --accept-orphans`")
+        }
+        guard !isDryRun else {
+            throw AdministrationError.refused(
+                reason: "conflicts cannot be predicted before this site has applied its log")
+        }
+        let deadline = ContinuousClock.now + .seconds(60)
+        while served.writableAddress == nil, ContinuousClock.now < deadline {
+            try await Task.sleep(for: .milliseconds(50))
         }
     }
 
@@ -86,7 +134,7 @@ final class OrphanService: NodePart {
         let folder = try await folder(named: name)
         let waitingSite = try await siteWaiting(for: folder)
         var (report, state) = try await decide(folder)
-        if let waitingSite {
+        if let waitingSite, waitingSite.isDiverged {
             report.reloadReason = try await waitingSite.rejoin(undoing: folder, isDryRun: isDryRun)
             report.rejoins = report.reloadReason == nil
         }
@@ -105,22 +153,12 @@ final class OrphanService: NodePart {
     /// This member's site, if it has diverged and `folder` has all its orphans.
     private func siteWaiting(for folder: OrphanFolder) async throws -> ServedSite? {
         guard let site, site.isDiverged else { return nil }
-        try await awaitExport()
+        try await site.requireLeader()
+        try await site.awaitExport()
         let current = try await site.bridge.currentExport().folder
         if current.name == folder.name { return site }
         guard try await consensus.threads.runIfActive({ folder.summary.state }) == .superseded else { return nil }
         throw ServedSite.newerOrphans(current)
-    }
-
-    /// A site reports that it has diverged a moment before its export is complete.
-    private func awaitExport() async throws {
-        let deadline = ContinuousClock.now + Self.exportWaitMax
-        while let site, site.isDiverged,
-            site.orphans.map({ OrphanFolder(directory: $0.directory).hasRejoined }) ?? true,
-            ContinuousClock.now < deadline
-        {
-            try await Task.sleep(for: .milliseconds(50))
-        }
     }
 
     private var parent: String { configuration.node.dataDirectory + "/orphans" }

@@ -18,6 +18,10 @@ extension ServedSite {
         let isForced = request.force == true
         let target = try moveTarget(request.to, leads: leads, isForced: isForced)
         let move = siteMove(to: target)
+        if isForced, move.source == .running, move.target == .silent {
+            throw .refused(
+                reason: "the site of \(move.from) is the primary already, and takes writes; nothing has to move")
+        }
         let decision = isForced ? move.forced : move.planned
         switch decision {
         case .refuse(let reason): throw .refused(reason: reason)
@@ -107,7 +111,8 @@ extension ServedSite {
     private func targetSite(_ member: Member) -> SiteMove.Target {
         guard let report = context.recentReport(of: member.number) else { return .silent }
         guard report.database == .replica else {
-            return .troubled(reason: report.site?.trouble ?? "it is \(report.database)")
+            return .troubled(
+                reason: (report.site?.trouble ?? "it is \(report.database)") + ". `wolfscale status` says what to do")
         }
         return .ready(behind: consensus.raft.last - position(of: member))
     }
@@ -116,8 +121,12 @@ extension ServedSite {
     /// exported there as orphans. It is fenced by the later term when it comes back.
     private func takeOver(from other: String, dryRun: Bool) throws(AdministrationError) -> SwitchoverResult {
         let raft = consensus.raft
-        guard let own = raft.membership[identity.number], raft.divergedAt == nil else {
-            throw .refused(reason: "this node is not a member, or has diverged itself")
+        guard let own = raft.membership[identity.number] else { throw .refused(reason: "this node is not a member") }
+        guard raft.divergedAt == nil else {
+            throw .refused(
+                reason:
+                    "the log here lacks all that \(other) wrote since it took over by force. To give that up, restart this "
+                    + "agent, and run the command again")
         }
         if let ahead = context.memberAhead(among: context.otherSites.filter { $0 != context.sourceSite }) {
             throw .refused(
@@ -132,11 +141,15 @@ extension ServedSite {
             let heard =
                 contact.map { "last heard of \(Int($0 / .seconds(1))) s ago" }
                 ?? "not heard of since this agent started"
+            let trouble = bridge.bridge.state.trouble.map {
+                "\nThis site takes no writes until you have dealt with this, as `wolfscale status` says: \(bridge.named($0))"
+            }
             return SwitchoverResult(
                 leaderID: identity.nodeID, term: raft.term.nextEra,
                 risk: "This makes the site of \(identity.nodeID) the primary without asking \(other), \(heard).\n"
                     + "What that site wrote after LSN \(raft.committed) is not here: it will be missing, and is exported there as "
-                    + "orphans when it comes back. Writes that clients still make there now belong to it.")
+                    + "orphans when it comes back. Writes that clients still make there now belong to it."
+                    + (needsRepair ? trouble ?? "" : ""))
         }
         let membership = raft.membership.takenOver(by: own)
         context.record("switchover", "forced: this node alone is the cluster from now on, after LSN \(raft.last)")
@@ -149,6 +162,8 @@ extension ServedSite {
         } catch { throw .unavailable(reason: "\(error)", retryAfterSeconds: 1) }
         return SwitchoverResult(leaderID: identity.nodeID, term: consensus.raft.term)
     }
+
+    private var needsRepair: Bool { [.diverged, .faulted].contains(state) }
 
     // MARK: Who votes
 
@@ -251,10 +266,10 @@ extension BridgeDriver {
     /// As the one that is to take them although nobody leads.
     fileprivate var asTarget: SiteMove.Target {
         switch bridge.state {
-        case .following(.faulted(_, let reason)), .diverged(let reason), .needsCopy(let reason):
-            .troubled(reason: named(reason))
+        case .needsCopy(let reason): .troubled(reason: named(reason))
         case .stopped: .troubled(reason: "its agent is stopping")
-        case .waiting, .following, .promoting, .sourcing, .draining, .fenced:
+        // A faulted or diverged site can be repaired only with a leader, so it must be able to become that itself.
+        case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged:
             site.choice.id == nil ? .troubled(reason: named(site.choice.reason)) : .ready(behind: 0)
         }
     }

@@ -16,15 +16,54 @@ extension ServedSite {
         return report.term.map { $0 == consensus.raft.term } ?? true ? report : nil
     }
 
+    /// Compares a site whose applier has stopped with the log, and accepts what was written there since.
+    func acceptCorrection() async throws(AdministrationError) {
+        try await requireLeader()
+        bridge.retry()
+        try await administer {
+            let deadline = ContinuousClock.now + .seconds(30)
+            while !isDiverged, !bridge.bridge.state.isRunning, ContinuousClock.now < deadline {
+                try await Task.sleep(for: .milliseconds(20))
+            }
+            try await awaitExport()
+        }
+        if isDiverged { try await acceptOrphans() }
+    }
+
+    /// A site reports that it has diverged a moment before its export is complete.
+    func awaitExport() async throws {
+        let deadline = ContinuousClock.now + .seconds(20)
+        while isDiverged, orphans.map({ OrphanFolder(directory: $0.directory).hasRejoined }) ?? true,
+            ContinuousClock.now < deadline
+        {
+            try await Task.sleep(for: .milliseconds(50))
+        }
+    }
+
+    /// A rejoin is recorded by the leader. Call this before the site is changed in any way.
+    func requireLeader() async throws(AdministrationError) {
+        let deadline = ContinuousClock.now + .seconds(3)
+        while consensus.raft.role != .leader, consensus.raft.leader.flatMap(context.recentReport(of:)) == nil {
+            guard ContinuousClock.now < deadline, (try? await Task.sleep(for: .milliseconds(20))) != nil else {
+                throw .refused(
+                    reason:
+                        "the primary site's agent does not answer, so nothing was changed. Start it, or restore the link. "
+                        + "If that site is lost, first run `wolfscale switchover --force` here")
+            }
+        }
+    }
+
     /// Keeps the site's data as it is. Orphans that the primary has applied are undone first, if they are still here:
     /// replication is about to bring them back.
     func acceptOrphans() async throws(AdministrationError) {
         guard isDiverged, bridge.site.chosen != nil, bridge.orphans != nil else {
             throw .refused(reason: "the site is \(bridge.bridge.state.name): only exported orphans can be accepted")
         }
+        try await requireLeader()
         try await administer {
             var export = try await bridge.currentExport()
-            let applied = await findApplied(export.folder)
+            // Nothing is about to be replicated from a primary that is lost.
+            let applied = consensus.raft.role == .leader ? [] : await findApplied(export.folder)
             if !applied.isEmpty {
                 // If that is impossible, an administrator has changed those rows, presumably to undo them.
                 _ = try await bridge.undoOrphans(of: export.folder, only: applied, isDryRun: false)
@@ -58,7 +97,11 @@ extension ServedSite {
         // The undo has a GTID too.
         let export = try await bridge.currentExport()
         guard export.folder.name == folder.name else { throw Self.newerOrphans(export.folder) }
-        try await accept(through: export.through)
+        do { try await accept(through: export.through) } catch {
+            throw AgentError(
+                "the orphans are undone at this site and kept in the export, but it has not rejoined: \(error). Repeat this command"
+            )
+        }
         bridge.retry()
         try await consensus.threads.runIfActive { try folder.markRejoined() }
         context.record("bridge.retry", "the orphans in \(folder.name) are undone, and the site rejoins")
@@ -72,7 +115,7 @@ extension ServedSite {
     }
 
     func accept(through state: GTIDState) async throws {
-        try leaveOwnHistory()
+        try leaveOwnHistory(holding: state.position)
         // A log that was cut back has no leader until the next heartbeat.
         try await bridge.awaitLeaderReport()
         guard var own = consensus.raft.membership[identity.number], let galera = own.galera, context.leader != nil
@@ -88,21 +131,21 @@ extension ServedSite {
             answer = try await context.askLeader(.readdress(own)).get()
         }
         guard case .done = answer else {
-            throw AgentError("the primary site has not recorded the rejoin (\(answer)); run the command again")
+            throw AgentError("the primary site has not recorded the rejoin (\(answer))")
         }
         // The entry arrives behind all that the primary site has written since the failover.
         var progress = (lsn: consensus.raft.last, at: ContinuousClock.now)
         while consensus.raft.membership[identity.number]?.galera != own.galera {
             if consensus.raft.last != progress.lsn { progress = (consensus.raft.last, .now) }
             guard ContinuousClock.now - progress.at < .seconds(30) else {
-                throw AgentError("nothing arrives from the primary site; run the command again when the link is up")
+                throw AgentError("nothing arrives from the primary site; check the link")
             }
             try await Task.sleep(for: .milliseconds(20))
         }
     }
 
     private static let noLeader =
-        "the primary site's agent does not answer; check `wolfscale status`, then run the command again"
+        "the primary site's agent does not answer; check `wolfscale status`"
     private static let noSharedHistory = "the log here no longer has what both sites share"
 
     /// The last entry that a diverged log shares with the cluster's, and the membership there.
@@ -116,12 +159,13 @@ extension ServedSite {
 
     /// After another site was made the cluster by force, the end of this log is in no other. It is exported, and the log goes on from where
     /// both are the same.
-    private func leaveOwnHistory() throws {
+    private func leaveOwnHistory(holding held: GTIDPosition) throws {
         guard consensus.raft.divergedAt != nil else { return }
         guard leaderReport != nil else { throw AgentError(Self.noLeader) }
         guard let (position, membership) = sharedPosition else {
             throw AdministrationError.refused(reason: "\(Self.noSharedHistory): run `wolfscale bridge reload`")
         }
+        try bridge.exportDivergedLog(unlessIn: held)
         let state = try consensus.log.state(through: position.lsn)
         consensus.install(Baseline(position: position, membership: membership, state: state), asOf: consensus.raft.term)
         bridge.handle(.logRejoined)

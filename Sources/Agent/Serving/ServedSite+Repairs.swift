@@ -15,6 +15,8 @@ extension ServedSite {
             bridge.site.endpoints.contains(where: { $0.tracker.assessment.verdict == .mismatched })
         {
             try await recogniseCluster(acceptingOrphans: acceptingOrphans)
+        } else if acceptingOrphans, case .following(.faulted) = bridge.bridge.state {
+            try await acceptCorrection()
         } else if acceptingOrphans {
             try await acceptOrphans()
         }

@@ -131,13 +131,18 @@ final class ServedSite: Served, Leadable, NodePart {
     func fill(_ report: inout PeerReport) {
         report.sql = bridge.writableNode?.description
         report.site = bridge.siteStatus(configuration.node.site)
+        report.replicated = bridge.replicatedPosition.description
         report.nodeTLS = configuration.proxy.databaseTLS != .off
         report.siteEvents = bridge.isSource ? bridge.site.events : nil
     }
 
     func heard(_ report: PeerReport, fromLeader: Bool) {
-        let nodes = context.otherSites.flatMap { context.reports[$0.number]?.content.site?.nodes ?? [] }
-        if !nodes.isEmpty { bridge.otherSiteHeld = nodes.compactMap { GTIDPosition($0.gtid) } }
+        bridge.otherSites = context.otherSites.compactMap { member in
+            let report = context.reports[member.number]?.content
+            let held = (report?.site?.nodes ?? []).compactMap { GTIDPosition($0.gtid) }
+            return held.isEmpty
+                ? nil : ForeignDomains.Site(held: held, replicated: report?.replicated.flatMap { GTIDPosition($0) })
+        }
         guard fromLeader else { return }
         bridge.primarySiteCommitted(through: report.applied)
         verification.heard(report.verification)

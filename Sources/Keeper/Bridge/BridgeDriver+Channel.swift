@@ -32,9 +32,9 @@ extension BridgeDriver {
         self.channelStartedAt = nil
         let isSynced = [.healthy, .degraded].contains(endpoint.tracker.assessment.verdict)
         let stop = channelStops.record(channel, of: seen, at: endpoint.name, hasBacklog: hasBacklog)
-        handle(
-            stop.isLasting && isSynced
-                ? .applierStopped(endpoint.id, reason: stop.reason) : .channelLost(endpoint.id, reason: stop.reason))
+        guard stop.isLasting && isSynced else { return handle(.channelLost(endpoint.id, reason: stop.reason)) }
+        site.memory.isApplierStopped = true
+        handle(.applierStopped(endpoint.id, reason: stop.reason))
     }
 }
 

@@ -21,9 +21,8 @@ extension BridgeDriver {
             $0["Connection_name"] == GaleraSite.channelName
         }
         guard let error = channel?["Last_SQL_Error"]?.shortened(to: 2_000), !error.isEmpty else { return nil }
-        var held = try await observe(endpoint, inSync: false).position
-        held.advance(to: consensus.raft.membership.galeraKnown.position)
-        let events = try await threads.runIfActive { [held, log = consensus.log] in
+        let held = try await channelStart(after: observe(endpoint, inSync: false).position)
+        let events = try await threads.runIfActive { [log = consensus.log] in
             try Self.firstTransaction(after: held, in: log)
         }
         guard let events else {

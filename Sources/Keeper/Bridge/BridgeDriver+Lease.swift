@@ -22,12 +22,16 @@ extension BridgeDriver {
         if able != consensus.raft.mayLead { delegate?.databaseMayLead(able) }
     }
 
-    /// An agent that has just started and still holds the lease may find a caretaker in office, which hands the
-    /// leadership back. Following that one would fence the site for nothing.
+    /// An agent that still holds the lease after a restart or a partition may find a caretaker in office, which hands the
+    /// leadership back. Following that one would fence the site for nothing, and make orphans of its unshipped writes. A real
+    /// successor removes the record.
     private func passLeadershipOn() {
         guard var view = reportedLeadership else { return }
-        if case .follower(let term, _) = view, bridge.state == .waiting, lease.isRecorded {
-            view = .unknown(term: term)
+        if case .follower(let term, _) = view, lease.isRecorded {
+            switch bridge.state {
+            case .waiting, .sourcing, .fenced: view = .unknown(term: term)
+            case .following, .promoting, .draining, .diverged, .needsCopy, .stopped: break
+            }
         }
         if view != bridge.leadership { handle(.leadership(view)) }
     }

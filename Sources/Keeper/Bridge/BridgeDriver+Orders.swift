@@ -32,6 +32,18 @@ extension BridgeDriver {
         return position
     }
 
+    /// Where a channel starts for a site that holds `held`. It skips what another site keeps for itself, but never a
+    /// transaction of the log.
+    func channelStart(after held: GTIDPosition) async throws -> GTIDPosition {
+        let known = consensus.raft.membership.galeraKnown.position
+        let logged = try await threads.runIfActive { [log = consensus.log, last = consensus.raft.last] in
+            try log.state(through: last).position
+        }
+        var start = held
+        start.advance(to: GTIDPosition(known.gtids.filter { logged[$0.domain].map(held.covers) ?? true }))
+        return start
+    }
+
     /// Of all members' clusters.
     var domains: Set<UInt32> { Set(consensus.raft.membership.members.compactMap(\.galera?.domain)) }
 
@@ -60,6 +72,7 @@ extension BridgeDriver {
         let (log, domains) = (consensus.log, domains)
         let isLastingSource = lease.isRecorded || Self.isLastingSource(settings.number, membership, consensus.raft.term)
         let wanted = try await position(through: lsn == .zero ? committed : lsn)
+        let from = try await channelStart(after: seen.position)
         return try await threads.runIfActive {
             let logged = try log.state(through: committed).position
             if let reason = Self.lack(seen.position, baseline, logged, own: identity.domain) {
@@ -83,8 +96,6 @@ extension BridgeDriver {
                 orphans = orphans.filter { $0.domain != identity.domain }
             }
             if !orphans.isEmpty { return .orphans(orphans.sorted { $0.sequence < $1.sequence }) }
-            var from = seen.position
-            from.advance(to: known)
             do { _ = try log.start(for: from) } catch let error as WALError {
                 guard case .positionPurged = error else { throw error }
                 return .needsCopy(reason: "\(error)")
@@ -183,10 +194,8 @@ extension BridgeDriver {
                 "\(endpoint.name) holds \(seen.position), and the cluster has been seen at \(expected), so the channel stays off. "
                     + "If the whole cluster was restored from an older backup: `wolfscale bridge retry`")
         }
-        var from = restricted(seen.position, to: domains)
-        from.advance(to: consensus.raft.membership.galeraKnown.position)
+        let start = try await channelStart(after: restricted(seen.position, to: domains))
         let log = consensus.log
-        let start = from
         let committed = consensus.raft.committed
         let writers = try await threads.runIfActive {
             _ = try log.start(for: start)
@@ -203,6 +212,7 @@ extension BridgeDriver {
         (holder, channelStartedAt) = (endpoint.id, nil)
         try await ChannelControl.start(at: endpoint, from: start, slavePosition: seen.slavePosition, grant.grant())
         channelStartedAt = Consensus.now
+        site.memory.isApplierStopped = nil
     }
 
     func awaitApplied(at endpoint: SiteEndpoint, through lsn: LSN) async throws {
@@ -256,6 +266,7 @@ extension BridgeDriver {
                 host: endpoint.host, port: endpoint.port, serverID: settings.replicaServerID, start: start,
                 fragmentBytesMax: settings.fragmentBytesMax, logger: logger),
             logged: logged, domains: BridgeCapture.Domains(own: identity.domain, foreign: otherDomains))
+        site.memory.isApplierStopped = nil
         return nil
     }
 

@@ -29,6 +29,7 @@ extension BridgeDriver {
         let range = OrphanManifest.Site(
             after: GTIDState(start.gtids.filter { held.position[$0.domain] != nil }), through: held,
             isIncomplete: need(after: common).missing(whenLogsBeginAfter: seen.binlogStart) != nil)
+        let obstacle = wasSetBack ? Self.ambiguous : site.memory.isApplierStopped == true ? Self.correction : nil
         // An export gets its name when it is complete.
         let draft = OrphanFolder(directory: "\(settings.orphanDirectory)/.draft-\(UUID().uuidString)")
         do {
@@ -44,11 +45,13 @@ extension BridgeDriver {
             let (folder, isNew) = try await threads.runIfActive { [parent = settings.orphanDirectory] in
                 try ManagedServer.describe(draft)
                 let manifest = try draft.seal(
-                    shared: GTIDState(), site: wasSetBack ? nil : range, obstacle: wasSetBack ? Self.ambiguous : nil)
+                    shared: GTIDState(), site: wasSetBack ? nil : range, obstacle: obstacle)
                 return try Self.publish(draft, manifest, in: parent)
             }
-            if isNew { report(folder, isIncomplete: range.isIncomplete) }
             let summary = try await threads.runIfActive { folder.summary }
+            if isNew, summary.transactions != 0 || range.isIncomplete {
+                report(folder, isIncomplete: range.isIncomplete)
+            }
             let beyond = held.gtids.filter { !common.covers($0) }
             return OrphanExport(
                 directory: folder.directory, gtids: beyond.map(\.description).joined(separator: ","),
@@ -69,10 +72,22 @@ extension BridgeDriver {
         }
     }
 
+    /// Call this before a diverged log is cut back. A cluster that was restored or replaced lacks the orphans that the
+    /// log still has.
+    ///
+    /// - Parameter held: what the cluster has, and so its own export.
+    package func exportDivergedLog(unlessIn held: GTIDPosition) throws {
+        guard let shared = lastSharedLSN.map({ max($0, consensus.log.first.previous) }) else { return }
+        var safe = try consensus.log.state(through: shared).position
+        safe.advance(to: held)
+        if try safe.covers(consensus.log.state(through: consensus.log.last).position) { return }
+        try consensus.replica.onAbandoned?(shared.next)
+    }
+
     /// Gives up silently: an export without the report is better than none, and ``currentExport()`` completes it.
     package func awaitLeaderReport() async throws {
         let deadline = ContinuousClock.now + .seconds(10)
-        while delegate?.leaderReport == nil, ContinuousClock.now < deadline {
+        while consensus.raft.role != .leader, delegate?.leaderReport == nil, ContinuousClock.now < deadline {
             try await Task.sleep(for: .milliseconds(20))
         }
     }
@@ -84,6 +99,10 @@ extension BridgeDriver {
 
     private nonisolated static let ambiguous =
         "the cluster was restored or replaced, so its GTIDs do not tell which of these transactions the primary has"
+
+    private static let correction =
+        "it was written while the applier was stopped, so it counts as a correction of this site, and could destroy rows at the "
+        + "primary. `wolfscale bridge retry --accept-orphans` keeps it here"
 
     private func report(_ folder: OrphanFolder, isIncomplete: Bool) {
         logger.critical(
@@ -186,11 +205,14 @@ extension BridgeDriver {
     package func undoOrphans(
         of folder: OrphanFolder, only digests: Set<String>? = nil, isDryRun: Bool
     ) async throws -> String? {
-        guard let endpoint = site.chosen else { throw KeeperError.wrongState("no node of this site is usable") }
         let (transactions, obstacle) = try await threads.runIfActive { [own = identity?.domain] in
             try Self.load(folder, only: digests, domain: own)
         }
         if let obstacle { return obstacle }
+        // After a reload by another command, the rows would be those that the primary has.
+        guard case .diverged = bridge.state, let endpoint = site.chosen else {
+            throw KeeperError.wrongState("the site is \(bridge.state.name), or none of its nodes is usable")
+        }
         let runner = SQLRunner(login(to: endpoint), deadline: .seconds(3_600), name: "orphans")
         defer { runner.close() }
         return try await runner.run { session throws(SQLError) in

@@ -46,7 +46,7 @@ extension BridgeDriver {
                 SiteProblem.AwaitedLease(site: $0.site, seconds: Int($0.left / .seconds(1)) + 1)
             },
             lastFailure: attempts.lastReason, otherCluster: otherCluster, filters: filters, unshipped: unshipped,
-            strayWrite: strayWrite)
+            strayWrite: strayWrite, hasCorrections: site.memory.isApplierStopped == true)
     }
 
     /// Nodes that form a cluster with another UUID than this site's. Without a usable node, that cluster has replaced it.
@@ -65,6 +65,11 @@ extension BridgeDriver {
         }
     }
 
+    /// What the nodes of this site got from a replica channel or a copy.
+    package var replicatedPosition: GTIDPosition {
+        GTIDPosition(site.endpoints.flatMap { $0.observation?.slavePosition.gtids ?? [] })
+    }
+
     /// What the cluster holds in domains that the bridge does not ship; nil while no node is usable.
     var foreignPosition: GTIDPosition? {
         let nodes = site.endpoints.filter(\.tracker.assessment.verdict.isUsable).compactMap(\.observation)
@@ -75,9 +80,9 @@ extension BridgeDriver {
         guard bridge.state.isRunning, let held = foreignPosition else { return [] }
         let baseline = site.memory.foreignBaseline ?? GTIDState(held.gtids)
         site.memory.foreignBaseline = baseline
-        guard !otherSiteHeld.isEmpty else { return [] }
+        guard !otherSites.isEmpty else { return [] }
         return foreignDomains.unshipped(
-            held, baseline: baseline.position, otherSite: GTIDPosition(otherSiteHeld.flatMap(\.gtids)),
+            held, baseline: baseline.position, otherSite: ForeignDomains.shared(held, with: otherSites),
             now: Consensus.now)
     }
 

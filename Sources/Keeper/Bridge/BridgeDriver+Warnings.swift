@@ -42,7 +42,7 @@ extension BridgeDriver {
         let nodes = site.endpoints.filter(\.isReachable).compactMap { endpoint in
             endpoint.observation.map { (name: endpoint.name, held: $0.binlogState.position) }
         }
-        return LocalTransactions.warnings(nodes, clusters: domains, otherSite: otherSiteHeld)
+        return LocalTransactions.warnings(nodes, clusters: domains, otherSite: otherSites.flatMap(\.held))
     }
 
     /// Nodes that would take writes when they must not.

@@ -79,8 +79,8 @@ package final class BridgeDriver {
     var eventAttempts = 0
     /// Events that ought to run here and don't, with the reasons.
     var eventFailures: [String] = []
-    /// What the nodes of the other site hold, by its agent's last report.
-    package var otherSiteHeld: [GTIDPosition] = []
+    /// What the other sites hold, by their agents' last reports.
+    package var otherSites: [ForeignDomains.Site] = []
     /// Why this site does not do its part; nil while it does.
     package var problem: SiteProblem?
     var problemClock = StandstillClock()

@@ -3,7 +3,26 @@ import Probes
 
 /// Finds transactions that a whole Galera cluster has committed in a GTID domain that the bridge does not ship: those of
 /// a replica channel from a third server. They are fine as long as the other site gets them too.
-struct ForeignDomains {
+package struct ForeignDomains {
+    /// What another site reports.
+    package struct Site {
+        /// One position for each node.
+        var held: [GTIDPosition]
+        /// What its nodes got from a replica channel or a copy; nil for an earlier release.
+        var replicated: GTIDPosition?
+
+        package init(held: [GTIDPosition], replicated: GTIDPosition?) {
+            self.held = held
+            self.replicated = replicated
+        }
+
+        /// How far it is in the history that `gtid` belongs to. Its binlogs may have the same domain from an unrelated one.
+        fileprivate func progress(towards gtid: GTID) -> GTID? {
+            if held.contains(where: { $0[gtid.domain] == gtid }) { return gtid }
+            return (replicated ?? GTIDPosition(held.flatMap(\.gtids)))[gtid.domain]
+        }
+    }
+
     /// For each domain, a transaction that the other site lacks, and since when.
     private var awaited: [UInt32: (gtid: GTID, since: Instant)] = [:]
 
@@ -23,6 +42,15 @@ struct ForeignDomains {
             foreign.compactMap { domain in
                 let gtids = positions.compactMap { $0[domain] }
                 return gtids.count == positions.count ? gtids.min { $0.sequence < $1.sequence } : nil
+            })
+    }
+
+    /// How far all of `sites` are in the domains of `held`.
+    static func shared(_ held: GTIDPosition, with sites: [Site]) -> GTIDPosition {
+        GTIDPosition(
+            held.gtids.compactMap { gtid in
+                let reached = sites.compactMap { $0.progress(towards: gtid) }
+                return reached.count == sites.count ? reached.min { $0.sequence < $1.sequence } : nil
             })
     }
 

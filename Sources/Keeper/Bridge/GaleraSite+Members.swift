@@ -12,6 +12,8 @@ package struct SiteMemory: Codable, Sendable, Equatable {
     var startedWritable: Set<String> = []
     /// How far the GTID domains of other sources were when the agent first saw the site, or when it was last loaded.
     var foreignBaseline: GTIDState?
+    /// True from a lasting stop of the applier until the site replicates again. What it writes meanwhile is a correction.
+    var isApplierStopped: Bool?
 
     package init() {}
 }
@@ -99,8 +101,12 @@ extension GaleraSite {
 }
 
 extension SiteEndpoint {
-    /// Whether this endpoint stands for the member. One that restarts is listed with a new id before it answers.
+    /// Whether this endpoint stands for the member. A node that restarts is listed with a new id before it answers, but with the
+    /// same name and address.
     fileprivate func mayBe(_ member: GaleraMember) -> Bool {
-        observation?.nodeID == member.id || !isReachable && observation?.nodeName == member.name
+        guard let seen = observation else { return false }
+        if seen.nodeID == member.id { return true }
+        let address = seen.members?.first { $0.id == seen.nodeID }?.address
+        return !isReachable && seen.nodeName == member.name && address == member.address
     }
 }

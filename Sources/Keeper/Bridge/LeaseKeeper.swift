@@ -36,6 +36,15 @@ package final class LeaseKeeper {
     /// Whether this agent leaves the leadership to another site, whose agent is restarting.
     var awaitsRestart: Bool { lease.awaitsRestart(consensus.raft, now: Consensus.now) }
 
+    /// Why a member cannot be removed or replaced now: its record would go with it, and nobody would wait for its lease.
+    package func obstacle(toRemoving id: String) -> String? {
+        guard case .heldBy(let number, let until) = status, consensus.raft.membership[number]?.id == id else {
+            return nil
+        }
+        let seconds = Int(until.duration(since: Consensus.now) / .seconds(1)) + 1
+        return "the site of \(id) may be writable for another \(seconds) s; try again when its lease has expired"
+    }
+
     /// The nodes may still have an expiry from the last run of this agent.
     func start() {
         guard let record else { return }

@@ -40,6 +40,8 @@ package struct SiteProblem: Sendable, Equatable {
         var unshipped: [GTID] = []
         /// The last transaction that was written at this site while it was the standby.
         var strayWrite: GTID?
+        /// Whether the site's orphans were written while its applier was stopped.
+        var hasCorrections = false
     }
 
     struct AwaitedLease: Sendable, Equatable {
@@ -94,13 +96,17 @@ package struct SiteProblem: Sendable, Equatable {
                 reason: "replication stopped at \(reason)",
                 advice:
                     "run `wolfscale bridge conflict` there to see the transaction. Correct the row, the schema or the setting, then "
-                    + "run `wolfscale bridge retry`; nothing is skipped"
+                    + "run `wolfscale bridge retry --accept-orphans`; nothing is skipped"
             )
         case .fenced(let reason):
             return SiteProblem(
                 reason: "this site takes no writes, because nobody is known to lead: \(reason)",
                 action: "waiting for a leader",
                 advice: "start the agent \(view.other); if its site is lost, run `wolfscale switchover --force` here")
+        case .diverged(let reason) where view.hasCorrections:
+            return SiteProblem(
+                reason: reason,
+                advice: "run `wolfscale bridge retry --accept-orphans` there, to keep your correction at that site")
         case .diverged(let reason):
             return SiteProblem(
                 reason: reason,

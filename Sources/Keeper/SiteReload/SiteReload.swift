@@ -132,6 +132,11 @@ package final class SiteReload: NodePart {
         status.step = "looking for writes that only this site has"
         if let orphans = try await exportOrphans(of: cluster, unless: exported) { status.orphans = orphans.directory }
         try await awaitLeader()
+        if consensus.raft.divergedAt != nil {
+            try await bridge.awaitLeaderReport()
+            let held = cluster.isNew ? GTIDPosition() : try await bridge.look(at: cluster.endpoint).binlogPosition
+            try bridge.exportDivergedLog(unlessIn: held)
+        }
         if context.isLeftBehind || consensus.raft.divergedAt != nil { try await context.beginLogAnew() }
         try await cluster.begin(above: lastOwnSequence(cluster))
         try await setGalera(cluster.identity(accepting: nil), waits: true)

@@ -30,6 +30,8 @@ package struct PeerReport: Codable, Sendable {
     package var site: BridgeSiteStatus?
     /// Of a bridge's member: whether it uses TLS for its Galera nodes.
     package var nodeTLS: Bool?
+    /// Of a bridge's member: the `gtid_slave_pos` of its Galera nodes, merged.
+    package var replicated: String?
     /// Tells which of the HTTP API's tokens it knows.
     package var tokens: String?
     /// Where the newest membership stands in the log that it knows.

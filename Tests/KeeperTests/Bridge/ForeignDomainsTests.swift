@@ -20,6 +20,20 @@ import Testing
         #expect(ForeignDomains.held(by: [node], clusters: [1, 2]) == position("0-7-12"))
     }
 
+    @Test func aSiteSharesADomainOnlyIfItHasItFromTheSameHistory() {
+        func shared(_ sites: (held: String, replicated: String)...) -> String {
+            let sites = sites.map {
+                ForeignDomains.Site(held: [position($0.held)], replicated: position($0.replicated))
+            }
+            return ForeignDomains.shared(position("0-9-100"), with: sites).description
+        }
+        #expect(shared(("0-7-5000", "")) == "")
+        #expect(shared(("0-7-5000", "0-9-90")) == "0-9-90")
+        // It was made from a physical copy.
+        #expect(shared(("0-9-100", "")) == "0-9-100")
+        #expect(shared(("0-9-100", "0-9-100"), ("", "")) == "")
+    }
+
     @Test func whatIsOlderThanTheBridgeOrReachesTheOtherSiteRaisesNoAlarm() {
         var domains = ForeignDomains()
         func unshipped(_ held: String, other: String, at seconds: Double) -> [String] {

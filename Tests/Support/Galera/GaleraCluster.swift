@@ -56,9 +56,11 @@ public final class GaleraCluster: @unchecked Sendable {
     }
 
     /// Adds a node that no agent's configuration lists. It is not started.
-    public func addNode() throws -> GaleraNode {
+    ///
+    /// - Parameter nodeName: Its `wsrep_node_name`; a new one if nil.
+    public func addNode(named nodeName: String? = nil) throws -> GaleraNode {
         let name = "\(name)\(lastNumber + 1)"
-        let node = try GaleraNode(name: name, folder: "\(folder)/\(name)")
+        let node = try GaleraNode(name: nodeName ?? name, folder: "\(folder)/\(name)")
         members.withLock { $0.append(node) }
         try prepare(node)
         return node
@@ -74,13 +76,18 @@ public final class GaleraCluster: @unchecked Sendable {
         try Lab.eventually("garbd has joined \(name)") { node.component?.size == nodes.count + 1 }
     }
 
+    public func removeArbitrator() { arbitrator?.kill() }
+
+    /// Forgets a node that was stopped for good.
+    public func forget(_ old: GaleraNode) { members.withLock { $0.removeAll { $0 === old } } }
+
     /// Adds a node by a state transfer, and then removes `old` for good.
     public func replace(_ old: GaleraNode) throws {
         let new = try addNode()
         try new.wipe()
         try restart(new)
         try old.stop()
-        members.withLock { $0.removeAll { $0 === old } }
+        forget(old)
         try FileManager.default.removeItem(atPath: old.data)
     }
 
@@ -195,7 +202,7 @@ public final class GaleraCluster: @unchecked Sendable {
 
     /// A copy of the node's data, taken while it is stopped.
     public func backUp(_ node: GaleraNode) throws -> String {
-        let copy = "\(folder)/\(name)-backup"
+        let copy = "\(folder)/\(name)-backup-\(UUID().uuidString)"
         try node.stop()
         try Lab.run("cp", ["-a", "--reflink=auto", node.data, copy])
         try restart(node)
@@ -234,7 +241,7 @@ public final class GaleraCluster: @unchecked Sendable {
     }
 
     public func remove() {
-        arbitrator?.kill()
+        removeArbitrator()
         for node in nodes { node.kill() }
     }
 }
