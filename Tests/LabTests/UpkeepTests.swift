@@ -155,6 +155,13 @@ extension LabTests {
                 try cluster.waitUntilApplied()
                 let follower = try #require(cluster.followers().first)
                 let (server, session) = (follower.databasePID, try follower.administrator())
+                // A commit group of the parallel applier may cost a copy; the next test has that.
+                try Lab.eventually("the applier is serial") {
+                    try session.query("STOP SLAVE")
+                    try session.query("SET GLOBAL slave_parallel_threads = 0")
+                    return true
+                }
+                try cluster.waitUntilComplete()
                 let writer = try cluster.leader().client()
                 func repairs() -> Int { cluster.tail(follower, lines: 10_000).ranges(of: "no row has changed").count }
                 for _ in 1...5 {
@@ -167,6 +174,37 @@ extension LabTests {
                     try cluster.requireEqual()
                 }
                 #expect(follower.databasePID == server)
+                #expect(try FileManager.default.contentsOfDirectory(atPath: follower.dataDirectory + "/orphans") == [])
+            }
+        }
+
+        /// FLUSH takes the GTID of a transaction that the applier has begun. MariaDB commits the rest of its group.
+        @Test func aTransactionThatMaintenanceMadeTheApplierSkipIsFound() throws {
+            try LabTests.withCluster("maintenance-gap") { cluster in
+                try AdministratorAct.prepare(cluster)
+                let writer = try cluster.leader().client()
+                try writer.query("INSERT INTO acts VALUES (1, 0), (2, 0)")
+                try cluster.waitUntilApplied()
+                let follower = try #require(cluster.followers().first)
+                let (session, locker) = (try follower.administrator(), try follower.administrator())
+                try session.query("SET GLOBAL binlog_commit_wait_count = 2, binlog_commit_wait_usec = 60000000")
+                try locker.query("BEGIN")
+                try locker.query("SELECT * FROM shop.acts FOR UPDATE")
+                for id in 1...2 { try writer.query("UPDATE acts SET v = 1 WHERE id = \(id)") }
+                // The server refreshes this table only after 100 ms without a reader.
+                try Lab.eventually("the applier has begun both", every: .milliseconds(200)) {
+                    try session.query("SELECT COUNT(*) FROM information_schema.INNODB_LOCK_WAITS").scalar == "2"
+                }
+                try session.query("FLUSH PRIVILEGES")
+                try locker.query("ROLLBACK")
+                try Lab.eventually("the agent finds the gap") {
+                    cluster.tail(follower, lines: 1_000).contains("its applier skipped")
+                }
+                try Lab.eventually("a copy has replaced the database", within: .seconds(120)) {
+                    try follower.administrator().query("SELECT SUM(v) FROM shop.acts").scalar == "2"
+                }
+                try cluster.waitUntilComplete()
+                try cluster.requireEqual()
                 #expect(try FileManager.default.contentsOfDirectory(atPath: follower.dataDirectory + "/orphans") == [])
             }
         }

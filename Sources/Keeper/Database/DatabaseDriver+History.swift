@@ -13,7 +13,7 @@ extension DatabaseDriver {
         // Asked before: what comes behind it may be missing in the comparison.
         let end = await server.binlogEnd()
         let found = try await compareWithLog()
-        if case .orphans(let gtids) = found, try await forgetMaintenance(gtids) { return try await inspect() }
+        if case .orphans(let gtids) = found { return try await inspectOwnTransactions(gtids) ?? found }
         guard case .contained = found else { return found }
         if let skipped = try await skippedTransaction() {
             return .purged(reason: "somebody made its replica channel skip transactions, \(skipped) first")
@@ -29,29 +29,34 @@ extension DatabaseDriver {
         return found
     }
 
-    /// The server has logged ANALYZE TABLE or the like, which changes no rows. Without it, its history is that of the log again.
-    private func forgetMaintenance(_ orphans: [GTID]) async throws -> Bool {
+    /// The server may have logged ANALYZE TABLE or the like, which changes no rows. Without it, its history is that of the log again.
+    /// - Returns: nil if one of `orphans` may have changed a row.
+    private func inspectOwnTransactions(_ orphans: [GTID]) async throws -> HistoryComparison? {
         let id = UInt32(settings.number.rawValue)
-        guard let (place, compared) = comparedThrough, orphans.allSatisfy({ $0.server == id }) else { return false }
+        guard let (place, compared) = comparedThrough, orphans.allSatisfy({ $0.server == id }) else { return nil }
+        // First, because any statement that is logged between `held` and the reset makes the inspection start again.
+        let skipped = try await transactionDisplacedByLocalWrite()
         let control = try requireControl()
         let held = try await control.stopApplying()
         guard let found = await server.ownTransactions(of: id, since: place), found.maintenance.isSuperset(of: orphans)
-        else { return false }
+        else { return nil }
         let log = consensus.log
         guard try await threads.runIfActive({ try found.others.allSatisfy { try log.contains($0) } }) else {
-            return false
+            return nil
         }
-        // If more has come in the meantime, all of it is looked at again.
-        guard let position = try await control.forgetOwnTransactions(holding: compared, ifStill: held) else {
-            return true
+        if let skipped {
+            return .purged(
+                reason: "its applier skipped \(skipped), because a statement such as ANALYZE TABLE took that GTID")
         }
-        // The binary log was reset, so positions in the old one mean nothing.
-        channelMark = nil
-        comparedThrough = await server.binlogEnd().map { ($0.startOfFile, position) }
-        logger.notice(
-            "this follower has logged maintenance such as ANALYZE TABLE or FLUSH; no row has changed, and replication continues",
-            metadata: ["transactions": "\(found.maintenance.count)"])
-        return true
+        if let position = try await control.forgetOwnTransactions(holding: compared, ifStill: held) {
+            // The binary log was reset, so positions in the old one mean nothing.
+            channelMark = nil
+            comparedThrough = await server.binlogEnd().map { ($0.startOfFile, position) }
+            logger.notice(
+                "this follower has logged maintenance such as ANALYZE TABLE or FLUSH; no row has changed, and replication continues",
+                metadata: ["transactions": "\(found.maintenance.count)"])
+        }
+        return try await inspect()
     }
 
     func compareWithLog() async throws -> HistoryComparison {

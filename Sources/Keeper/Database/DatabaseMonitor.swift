@@ -155,9 +155,10 @@ package final class DatabaseMonitor {
         let isStill = role == .replica && applied < committed && seen.position == observation?.position
         waitsForLock = isStill ? try await driver.requireControl().waitsForLock() : false
         observation = seen
-        driver.moveMark(to: place, seen)
         driver.applied(seen.slavePosition)
         try await findStray(seen, role, driver)
+        // A local write may have made the applier skip a transaction, and the inspection looks for it after the mark.
+        if own.stray == nil, role != nil { driver.moveMark(to: place, seen) }
         if role != .primary {
             // While the agent sets up the channel, the server still shows the error that was just repaired.
             guard role == .replica, order != nil, order == driver.role.finishedOrderID else { return vainSince = nil }

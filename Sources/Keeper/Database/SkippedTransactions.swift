@@ -111,6 +111,21 @@ extension DatabaseDriver {
         return try await gap(since: mark, through: control.observe().slavePosition, withRows: !isStarted)
     }
 
+    /// Stops the channel of a replica that has logged statements of its own, and finds the first transaction that it skipped.
+    ///
+    /// A local statement takes the next sequence number. The leader's transaction with that number then fails, but the
+    /// parallel applier still commits the rest of its commit group.
+    func transactionDisplacedByLocalWrite() async throws -> GTID? {
+        guard let mark = channelMark else { return nil }
+        let (control, log) = (try requireControl(), consensus.log)
+        let held = try await control.stopApplying()
+        let seen = try await control.observe()
+        // `gtid_slave_pos` may lack the rest of that group.
+        let applied = try await threads.runIfActive { try held.gtids.filter { try log.contains($0) } }
+        let end = GTIDPosition(applied + seen.slavePosition.gtids)
+        return try await gap(since: mark, through: end, withRows: !channelWasStarted(seen))
+    }
+
     private func gap(since mark: ChannelMark, through applied: GTIDPosition, withRows: Bool) async throws -> GTID? {
         guard let held = await server.transactions(since: mark.place) else { return nil }
         let log = consensus.log
