@@ -385,7 +385,9 @@ struct BridgeTests {
         try lab.a.restore(backup)
         try lab.agentA.start(.again)
         try lab.waitUntil(lab.agentA, is: "replica")
-        let shown = try Lab.run(Lab.agent, ["orphans", "apply", "--config", lab.agentA.configuration]).output
+        let exports = try FileManager.default.contentsOfDirectory(atPath: lab.agentA.dataDirectory + "/orphans")
+        let name = try #require(exports.first { $0.hasPrefix("log-") })
+        let shown = try Lab.run(Lab.agent, ["orphans", "apply", name, "--config", lab.agentA.configuration]).output
         #expect(shown.contains(": 1 applied"), "\(shown)")
         try lab.waitUntilEqualPositions(from: lab.b)
         #expect(try lab.requireEqual() >= 24)
