@@ -33,7 +33,8 @@ final class OrphanService: NodePart {
             defer { rejoining = nil }
             do { try await rejoin(site, ifEmpty: OrphanFolder(directory: export.directory)) } catch {
                 logger.warning(
-                    "this cluster holds no orphans, but the site cannot rejoin yet", metadata: ["error": "\(error)"])
+                    "this cluster holds no orphans, but the site cannot rejoin yet; retrying",
+                    metadata: ["error": "\(error)"])
             }
             try? await Task.sleep(for: .seconds(5))
         }

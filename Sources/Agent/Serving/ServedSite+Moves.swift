@@ -125,8 +125,8 @@ extension ServedSite {
         guard raft.divergedAt == nil else {
             throw .refused(
                 reason:
-                    "the log here lacks all that \(other) wrote since it took over by force. To give that up, restart this "
-                    + "agent, and run the command again")
+                    "this site has none of the writes that \(other) accepted since its forced failover. To take over without "
+                    + "them, restart this agent and run the command again")
         }
         if let ahead = context.memberAhead(among: context.otherSites.filter { $0 != context.sourceSite }) {
             throw .refused(
@@ -142,7 +142,7 @@ extension ServedSite {
                 contact.map { "last heard of \(Int($0 / .seconds(1))) s ago" }
                 ?? "not heard of since this agent started"
             let trouble = bridge.bridge.state.trouble.map {
-                "\nThis site takes no writes until you have dealt with this, as `wolfscale status` says: \(bridge.named($0))"
+                "\nThis site takes no writes until you fix this (`wolfscale status` has the steps): \(bridge.named($0))"
             }
             return SwitchoverResult(
                 leaderID: identity.nodeID, term: raft.term.nextEra,

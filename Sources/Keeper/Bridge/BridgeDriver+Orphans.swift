@@ -101,8 +101,8 @@ extension BridgeDriver {
         "the cluster was restored or replaced, so its GTIDs do not tell which of these transactions the primary has"
 
     private static let correction =
-        "it was written while the applier was stopped, so it counts as a correction of this site, and could destroy rows at the "
-        + "primary. `wolfscale bridge retry --accept-orphans` keeps it here"
+        "it holds a manual fix, made while the applier was stopped, which could destroy correct rows at the primary. "
+        + "Run `wolfscale bridge retry --accept-orphans` to keep the fix at this site only"
 
     private func report(_ folder: OrphanFolder, isIncomplete: Bool) {
         logger.critical(
