@@ -75,7 +75,7 @@ struct BridgeTests {
     @Test func aSwitchoverMovesThePrimarySiteThereAndBack() throws {
         try Self.withBridge("bridge-switchover") { lab in
             try BridgeWorkload.prepare(lab.a)
-            let workload = BridgeWorkload(lab: lab, clients: 4)
+            let workload = BridgeWorkload(lab: lab, clients: 4, backlogMax: 40)
             workload.start()
             defer { workload.stop() }
             for (target, agent) in [

@@ -31,11 +31,17 @@ public final class BridgeWorkload: @unchecked Sendable {
     private let finished = DispatchGroup()
     /// How long a client rests after each transaction, in microseconds.
     private let restMicroseconds: UInt32
+    private let backlogMax: Int?
+    /// How many rows both sites held at the last count.
+    private var replicated = 0
 
+    /// - Parameter backlogMax: Clients wait while a site lacks this many of their transactions. Otherwise they can outrun the
+    ///   bridge on a busy machine, however long they rest.
     public init(
         lab: BridgeLab, clients: Int = 6, firstID: UInt64 = 1, restMicroseconds: UInt32 = 2_000,
-        targets: Targets = .primaryNodes
+        backlogMax: Int? = nil, targets: Targets = .primaryNodes
     ) {
+        self.backlogMax = backlogMax
         self.targets = targets
         self.lab = lab
         self.clients = clients
@@ -92,6 +98,10 @@ public final class BridgeWorkload: @unchecked Sendable {
         var session: SQLSession?
         var attempt = client
         while !isStopped {
+            guard !isTooFarAhead() else {
+                usleep(100_000)
+                continue
+            }
             do {
                 if session == nil {
                     attempt += 1
@@ -126,6 +136,19 @@ public final class BridgeWorkload: @unchecked Sendable {
             }
         }
         session?.close()
+    }
+
+    private func isTooFarAhead() -> Bool {
+        guard let backlogMax, lock.withLock({ confirmed.count - replicated }) >= backlogMax else { return false }
+        let counts = lab.clusters.map { cluster in
+            guard let session = try? cluster.nodes[0].client() else { return 0 }
+            defer { session.close() }
+            return (try? session.query("SELECT COUNT(*) FROM appends").scalar).flatMap { Int($0) } ?? 0
+        }
+        return lock.withLock {
+            replicated = max(replicated, counts.min() ?? 0)
+            return confirmed.count - replicated >= backlogMax
+        }
     }
 
     private func connect(_ client: Int, _ attempt: Int) throws -> SQLSession {
