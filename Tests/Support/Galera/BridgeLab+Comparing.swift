@@ -20,7 +20,9 @@ extension BridgeLab {
                     for node in clusters.flatMap(\.nodes) where node.isRunning {
                         let held = Self.domains(try (node.name.hasPrefix("a") ? a : b).position(node))
                         sum += held.values.reduce(0, +)
-                        for (domain, sequence) in wanted where (held[domain] ?? 0) < sequence {
+                        // A state transfer drops the other site's domain from a node's binary log until that site writes again.
+                        for (domain, sequence) in wanted
+                        where (held[domain] ?? (domain == source.domain ? 0 : sequence)) < sequence {
                             lag = LabError("\(node.name) is at \(held), wanted \(wanted)")
                         }
                     }
