@@ -159,8 +159,10 @@ final class ProxySession: ChannelInboundHandler, @unchecked Sendable {  // all s
                 worker.noteApplied(position, at: backend.address)
             }
             if case .error(let error) = answer {
-                let metadata: Logger.Metadata = ["at": "\(backend.address)", "error": "\(error)"]
-                logger.info("a database refuses to take a session over", metadata: metadata)
+                let reason = machine.meansReadOnly(error.code, at: place) ? "it is read-only" : "\(error)"
+                logger.info(
+                    "cannot move a session to this database",
+                    metadata: ["at": "\(backend.address)", "error": "\(reason)"])
             }
             tell { $0.answered(answer, at: place) }
         }

@@ -301,8 +301,8 @@ struct SessionMachine {
                 }
                 break
             }
-            if place == .leader, self[place]?.settings.isAtLeader == false, error.code == Self.wrongValue {
-                // It is read-only. The next leader gets the command.
+            if meansReadOnly(error.code, at: place) {
+                // The next leader gets the command.
                 isPaused = true
                 return forgetLeader() ? next() : .end
             }
@@ -314,6 +314,11 @@ struct SessionMachine {
         // A leader that hands over may have more than one question to answer.
         if current == nil, place == .leader, let action = askLeader() { return action }
         return next()
+    }
+
+    /// The first step on a leader's connection sets a variable to an invalid value if the server is read-only.
+    func meansReadOnly(_ errorCode: UInt16, at place: Place) -> Bool {
+        place == .leader && leader?.settings.isAtLeader == false && errorCode == Self.wrongValue
     }
 
     /// Of a variable.
