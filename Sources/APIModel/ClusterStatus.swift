@@ -8,19 +8,27 @@ public struct ClusterStatus: Sendable, Hashable, Codable {
     public var members: [MemberStatus]
     /// Whether the members connect Galera clusters, which take writes by themselves; missing otherwise.
     public var bridge: Bool?
+    /// On a bridge, the member whose site is the primary. It is the leader, except that another member may stand in while its
+    /// agent restarts, or wait for its lease to expire.
+    public var primaryID: String?
     /// The witness that lets a site take over by itself; missing if a person decides.
     public var arbiter: String?
 
     enum CodingKeys: String, CodingKey {
         case leaderID = "leader_id"
+        case primaryID = "primary_id"
         case term, members, bridge, arbiter
     }
 
-    public init(leaderID: String?, term: Term, members: [MemberStatus], bridge: Bool? = nil, arbiter: String? = nil) {
+    public init(
+        leaderID: String?, term: Term, members: [MemberStatus], bridge: Bool? = nil, primaryID: String? = nil,
+        arbiter: String? = nil
+    ) {
         self.leaderID = leaderID
         self.term = term
         self.members = members
         self.bridge = bridge
+        self.primaryID = primaryID
         self.arbiter = arbiter
     }
 }

@@ -40,13 +40,15 @@ extension ClusterStatus {
 
     /// Healthy is a bridge when applications can write at the primary site, and the other site follows.
     private func bridgeAnswer(_ working: Int) -> String {
-        guard let leader = members.first(where: { $0.id == leaderID }) else {
+        guard let leaderID, let primary = members.first(where: { $0.id == primaryID ?? leaderID }) else {
             return "No leader: nothing crosses the bridge."
         }
-        let source = leader.siteName
-        if leader.state == .offline { return "No contact with \(source), which takes the writes: nothing new arrives." }
-        if leader.writable == false { return "No writes: applications cannot write at \(source), the primary site." }
-        if !leader.isHealthy {
+        let source = primary.siteName
+        if primary.state == .offline { return "No contact with \(source), the primary site: nothing new arrives." }
+        // Its agent reports the site as writable only while it leads, although the nodes may be.
+        if primary.id != leaderID { return "No leader at \(source), the primary site: nothing crosses the bridge." }
+        if primary.writable == false { return "No writes: applications cannot write at \(source), the primary site." }
+        if !primary.isHealthy {
             return "Degraded: applications write at \(source), but not all writes cross the bridge."
         }
         if let late = members.first(where: { $0.role.hasDatabase && !$0.isHealthy }) {

@@ -37,7 +37,14 @@ struct BridgeLeaseTests {
             try Lab.eventually("the agent has been stopped for long enough", every: .milliseconds(200)) {
                 rows += 1
                 #expect(throws: Never.self) { try insert(rows, client) }
-                return ContinuousClock.now > restart
+                return try ContinuousClock.now > restart
+                    && ![nil, "agent-a"].contains(lab.agentB.status().raft.leaderId)
+            }
+            // The member that leads meanwhile is not the primary.
+            for agent in [lab.agentB, try #require(lab.witness)] {
+                let text = try BridgeMoveTests.words(agent)
+                #expect(text.hasPrefix("No contact with site a, the primary site"), "\(text)")
+                #expect(text.contains("so nothing new comes from its site"), "\(text)")
             }
             try lab.agentA.start(.again)
             try Lab.eventually("the agent leads again", every: .milliseconds(100)) {

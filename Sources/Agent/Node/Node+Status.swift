@@ -135,7 +135,15 @@ extension Node {
         return ClusterStatus(
             leaderID: raft.leader.flatMap { raft.membership[$0]?.id }, term: raft.term,
             members: raft.membership.members.map(memberStatus), bridge: context.isInBridge ? true : nil,
+            primaryID: context.isInBridge ? primaryMember?.id : nil,
             arbiter: raft.membership.arbiter.flatMap { raft.membership[$0]?.id })
+    }
+
+    /// The member of a bridge whose site is the primary. A site that holds the lease stays so, whoever leads meanwhile.
+    private var primaryMember: Member? {
+        let raft = consensus.raft
+        return raft.membership.members.first { $0.lease != nil }
+            ?? raft.membership.members.first { $0.number == raft.leader && $0.role.hasDatabase }
     }
 
     func memberStatus(_ member: Member) -> MemberStatus {
@@ -239,7 +247,7 @@ extension Node {
     /// What it means that a member's agent does not answer.
     private func silence(of member: Member, _ contactMS: UInt64?) -> MemberCondition {
         let raft = consensus.raft
-        let leads = raft.leader.map { $0 == member.number } ?? (member.role == .voter)
+        let leads = primaryMember.map { $0.number == member.number } ?? (member.role == .voter)
         let since = Date(timeIntervalSinceNow: -Double(contactMS ?? 0) / 1_000).formatted(.iso8601)
         var condition = MemberCondition(
             since: since, reason: "its agent does not answer", action: nil,

@@ -64,7 +64,7 @@ import Testing
         let witnessLost = summary(.active, .active, witness: .offline, bridge: true)
         #expect(witnessLost.hasPrefix("Degraded: the bridge cannot lose another site."))
         let source = summary(.offline, .active, bridge: true)
-        #expect(source.hasPrefix("No contact with db1, which takes the writes"))
+        #expect(source.hasPrefix("No contact with db1, the primary site"))
         let capture = summary(.stalled, .active, bridge: true)
         #expect(capture.hasPrefix("Degraded: applications write at db1, but not all writes cross the bridge."))
         let leaderless = summary(.active, .active, leader: nil, bridge: true)
@@ -80,6 +80,10 @@ import Testing
         members[0].writable = false
         let summary = ClusterStatus(leaderID: "db1", term: Term(1), members: members, bridge: true).summary
         #expect(summary.hasPrefix("No writes: applications cannot write at site s1, the primary site."))
+
+        // A member that stands in as the leader does not make its site the primary.
+        let standIn = ClusterStatus(leaderID: "db1", term: Term(1), members: members, bridge: true, primaryID: "db2")
+        #expect(standIn.summary.hasPrefix("No leader at site s2, the primary site"))
     }
 
     @Test func aSiteSaysHowFarItIsBehindAndWhoDecides() {

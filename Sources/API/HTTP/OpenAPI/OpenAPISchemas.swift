@@ -173,7 +173,8 @@ enum OpenAPISchemas {
             "Cluster",
             """
             {"type":"object","properties":{"leader_id":{"type":["string","null"]},"term":{"type":"integer"},
-            "members":{"$ref":"#/components/schemas/Members"},"bridge":{"type":"boolean"}}}
+            "members":{"$ref":"#/components/schemas/Members"},"bridge":{"type":"boolean"},
+            "primary_id":{"type":"string"}}}
             """
         ),
         (
