@@ -116,10 +116,13 @@ public struct Bridge: Sendable, Hashable {
         case .waiting: takeUp(&effects)
         case .fenced: if isIdle { takeUp(&effects) }
         case .following: promoteIfLeader(&effects)
-        case .promoting(_, let term):
+        case .promoting(let step, let term):
             guard !leads(term) else { return }
-            note(.fenced, "leadership of term \(term) ended during the promotion", &effects)
-            if isClosed { follow(&effects) } else { fence("leadership of term \(term) ended", &effects) }
+            let reason = "leadership of term \(term) ended during the promotion"
+            // A leader's comparison allows writes that are not shipped yet, so it does not hold for a standby site.
+            guard case .applying = step else { return fence(reason, &effects) }
+            note(.fenced, reason, &effects)
+            follow(&effects)
         case .sourcing(_, let term):
             if !leads(term) { fence("leadership of term \(term) ended", &effects) }
         case .draining(.handingOver, let term, _):

@@ -29,8 +29,8 @@ extension BridgeDriver {
         guard var view = reportedLeadership else { return }
         if case .follower(let term, _) = view, lease.isRecorded {
             switch bridge.state {
-            case .waiting, .sourcing, .fenced: view = .unknown(term: term)
-            case .following, .promoting, .draining, .diverged, .needsCopy, .stopped: break
+            case .waiting, .promoting, .sourcing, .fenced: view = .unknown(term: term)
+            case .following, .draining, .diverged, .needsCopy, .stopped: break
             }
         }
         if view != bridge.leadership { handle(.leadership(view)) }
