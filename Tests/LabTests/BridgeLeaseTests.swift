@@ -46,6 +46,7 @@ struct BridgeLeaseTests {
                 #expect(text.hasPrefix("No contact with site a, the primary site"), "\(text)")
                 #expect(text.contains("so nothing new comes from its site"), "\(text)")
             }
+            try theLeaseHolderCannotBeRemoved(lab)
             try lab.agentA.start(.again)
             try Lab.eventually("the agent leads again", every: .milliseconds(100)) {
                 rows += 1
@@ -91,6 +92,15 @@ struct BridgeLeaseTests {
             try aSiteThatNobodyCouldReplaceResumesWithItsWrites(lab)
             try removingTheWitnessEndsTheLease(lab)
         }
+    }
+
+    /// Without its member, nobody would wait for the lease.
+    private func theLeaseHolderCannotBeRemoved(_ lab: BridgeLab) throws {
+        let command = ["members", "remove", "agent-a", "--yes", "--config", lab.agentB.configuration]
+        let refusal = try Lab.run(Lab.agent, command, expecting: 1).output
+        // The witness may lead instead, and changes no membership at all.
+        let reasons = ["the site of agent-a may be writable", "leads only until one with a database can take over"]
+        #expect(reasons.contains { refusal.contains($0) }, "\(refusal)")
     }
 
     private func aSiteThatNobodyCouldReplaceResumesWithItsWrites(_ lab: BridgeLab) throws {
