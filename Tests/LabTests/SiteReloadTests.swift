@@ -15,7 +15,7 @@ extension BridgeTests {
         try Self.makeExistingData(lab.a)
         try lab.agentA.start(.bootstrap)
         try lab.waitUntil(lab.agentA, is: "primary")
-        let workload = BridgeWorkload(lab: lab, clients: 2)
+        let workload = BridgeWorkload(lab: lab, clients: 2, restMicroseconds: 20_000)
         workload.start()
         defer { workload.stop() }
         try lab.agentB.start(.join("127.0.0.1:\(try #require(lab.lines.first).port)"))
