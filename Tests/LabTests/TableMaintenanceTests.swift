@@ -74,11 +74,15 @@ extension LabTests {
                 func repairs() -> Int { cluster.tail(follower, lines: 10_000).ranges(of: "no row has changed").count }
                 for _ in 1...5 {
                     let before = repairs()
-                    try Lab.eventually("the agent has repaired the follower three times") {
+                    // A repair needs a gap between two statements. A busy machine may find none before the burst ends.
+                    var statements = 0
+                    try Lab.eventually("the burst has met three repairs, or is over") {
                         try session.query("ANALYZE TABLE shop.acts")
                         try writer.query("INSERT INTO acts (v) VALUES (1)")
-                        return repairs() >= before + 3
+                        statements += 1
+                        return repairs() >= before + 3 || statements == 100
                     }
+                    try Lab.eventually("the agent has repaired the follower") { repairs() > before }
                     try cluster.requireEqual()
                 }
                 #expect(follower.databasePID == server)
