@@ -114,8 +114,10 @@ struct OrphanTests {
             try Self.command(lab.agentB, "bridge", "retry")
             return try lab.agentB.status().database.state == "diverged"
         }
+        let before = try lab.agentA.status().log.committedLsn
         try lab.a.nodes[0].client().query("INSERT INTO appends VALUES (200000, 'a', 'in the log')")
-        try Lab.eventually("site B's agent has the write") {
+        try Lab.eventually("site B's agent has the write") { try lab.agentB.status().log.committedLsn > before }
+        try Lab.eventually("site B reports its lag") {
             try MetricsCheck.read(lab.agentB).value("wolfscale_log_apply_lag_seconds") ?? 0 > 1
         }
         lab.agentA.endAgent(SIGKILL)
