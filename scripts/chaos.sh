@@ -3,6 +3,8 @@
 #   scripts/chaos.sh [bridge | backup] [--faults N] [--seed S] [--acts] [--json] [--only a,b] [--through-proxy [--pool N]] [--tls] [--no-build]
 #   bridge            two Galera clusters and the bridge between them; --witness adds automatic failover
 #   backup            backups to MinIO, and restores to random moments
+#   --power           power cuts and hung disks, on loop devices; needs root
+#   --starved         no faults, but a busy machine, long statements and locks; nothing may fail over
 #   --mariadb 11.8    servers of that release
 #   --mixed 11.8      servers of that release beside this machine's
 set -euo pipefail
@@ -21,6 +23,7 @@ run=()
 while [ $# -gt 0 ]; do
     case "$1" in
     --no-build) wants_build=no ;;
+    --power | --starved) what=chaos-${1#--} ;;
     --mariadb | --mixed)
         run=("$1")
         series=${2:?"$1" needs a release, as 11.8}
@@ -31,7 +34,7 @@ while [ $# -gt 0 ]; do
     shift
 done
 if [ $wants_build = yes ]; then
-    { need_build_packages; need_server_packages; need_packages iproute2 nftables; build --product wolfscale; build --product wolfscale-lab; } >&2
+    { need_build_packages; need_server_packages; need_packages iproute2 nftables e2fsprogs; build --product wolfscale; build --product wolfscale-lab; } >&2
 fi
 bin=$(bin_path)
 export WOLFSCALE_BINARY=$bin/wolfscale

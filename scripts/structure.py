@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
 """Fails if folders of a module use each other in a circle, or if a module imports one that it does not depend on.
+It also fails if source code creates or renames a file without DurableFile.
 
 SwiftPM refuses circles between modules. Within one, a folder uses another if it names a type that is declared there.
   scripts/structure.py [--show]    --show also prints the folders from the bottom up
@@ -63,5 +64,17 @@ def stray_imports():
     return lines
 
 
+def unsynced_writes():
+    """A file that is created or renamed without a sync may be empty or missing after a power cut."""
+    calls = r"\.(?:moveItem|copyItem|createFile|createDirectory|createSymbolicLink)\(|\.write\(to(?:File:|: URL)|(?<![.\w])rename\("
+    return [
+        f"{path.relative_to(ROOT)} calls {call}…); use DurableFile"
+        for path in sorted((ROOT / "Sources").rglob("*.swift"))
+        if path.name != "DurableFile.swift" and "ReplicatedLog" not in path.parts
+        for call in re.findall(calls, PROSE.sub("", path.read_text()))
+    ]
+
+
 if __name__ == "__main__":
-    sys.exit("\n".join([line for module in LAYERED for line in circles(module)] + stray_imports()) or None)
+    problems = [line for module in LAYERED for line in circles(module)] + stray_imports() + unsynced_writes()
+    sys.exit("\n".join(problems) or None)

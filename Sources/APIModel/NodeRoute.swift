@@ -20,17 +20,23 @@ public struct NodeRoute: Sendable, Hashable, Codable {
     /// `host:port` of the HTTP APIs of all members that have one.
     public var members: [String]
 
+    /// Of a replica: false while its answers could differ from the leader's, or wait behind its applier. Nil from an older release.
+    @OrNull public var takesReads: Bool?
+
     enum CodingKeys: String, CodingKey {
         case number, node, term, database, address, reason, members
         case clusterID = "cluster_id"
         case lagSeconds = "lag_seconds"
         case leaseMS = "lease_ms"
+        case takesReads = "takes_reads"
     }
 
     public init(
         clusterID: String, number: NodeNumber, node: String?, term: Term, database: String, address: String?,
-        lagSeconds: Double? = nil, leaseMS: UInt64 = 0, reason: String = "", members: [String] = []
+        lagSeconds: Double? = nil, leaseMS: UInt64 = 0, reason: String = "", members: [String] = [],
+        takesReads: Bool? = nil
     ) {
+        self.takesReads = takesReads
         self.clusterID = clusterID
         self.number = number
         self.node = node

@@ -14,6 +14,7 @@
 #include <string.h>
 #include <sys/ioctl.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
@@ -109,4 +110,10 @@ long long wolfscale_socket_owner(const struct sockaddr *from, const struct socka
     close(kernel);
     // One that its process has closed has no inode, and may be called root's.
     return found && answer.body.idiag_inode != 0 ? (long long)answer.body.idiag_uid : -1;
+}
+
+long long wolfscale_birth_time(const char *path) {
+    struct statx status;
+    if (statx(AT_FDCWD, path, 0, STATX_BTIME, &status) != 0 || !(status.stx_mask & STATX_BTIME)) return -1;
+    return status.stx_btime.tv_sec * 1000000000LL + status.stx_btime.tv_nsec;
 }

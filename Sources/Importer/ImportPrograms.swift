@@ -20,8 +20,7 @@ final class ImportPrograms: Sendable {
         clusterOptions = directory + "/cluster.cnf"
         log = directory + "/programs.log"
         if FileManager.default.fileExists(atPath: directory) { try FileManager.default.removeItem(atPath: directory) }
-        try FileManager.default.createDirectory(
-            atPath: directory, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
+        try DurableFile.makeDirectory(directory)
         let place =
             switch cluster.address {
             case .unix(let path): "socket=\(path)"
@@ -40,10 +39,7 @@ final class ImportPrograms: Sendable {
     }
 
     private static func write(_ text: String, to path: String) throws(ImportError) {
-        guard
-            FileManager.default.createFile(
-                atPath: path, contents: Data(text.utf8), attributes: [.posixPermissions: 0o600])
-        else { throw ImportError("cannot write \(path)") }
+        do { try DurableFile.write(text, to: path) } catch { throw ImportError("\(error)") }
     }
 
     func start(_ arguments: [String], input: Descriptor? = nil, output: Descriptor? = nil) throws -> pid_t {

@@ -12,7 +12,7 @@ extension ReplicatedLog {
 
     /// Nil when the peer needs nothing, or has to answer first. Say what you sent with ``sent(_:_:to:)``, then ask again.
     public func nextAppend(to peer: NodeNumber, bytesMax: Int) -> Append? {
-        guard failure == nil, let request = raft.nextAppend(to: peer) else { return nil }
+        guard failure == nil, isVoteDurable, let request = raft.nextAppend(to: peer) else { return nil }
         guard request.mayCarryEntries else { return .send(request, []) }
         return entries.cached(from: request.prev.lsn.next, bytesMax: bytesMax).map {
             .send(request, request.carried(of: $0))
@@ -23,7 +23,7 @@ extension ReplicatedLog {
     /// Whether the peer still needs what was asked for with `request`. Meanwhile it may have been set back, or the term may
     /// have ended.
     public func isWanted(_ request: AppendRequest, by peer: NodeNumber) -> Bool {
-        guard failure == nil, let now = raft.nextAppend(to: peer) else { return false }
+        guard failure == nil, isVoteDurable, let now = raft.nextAppend(to: peer) else { return false }
         return now.prev == request.prev && now.term == request.term && now.mayCarryEntries
     }
 

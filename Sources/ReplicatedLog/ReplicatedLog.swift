@@ -4,8 +4,9 @@ import NIOCore
 /// One node's part in the replicated log: its entries, its vote and the membership on disk, and its say in the agreement.
 ///
 /// It keeps one rule for everybody: **what others may hear is on disk before.** A method does all that ``Raft`` asks for, in
-/// Raft's order, and returns what may be said then (``Output``). Entries alone become durable later, in groups; until
-/// ``durable(_:now:)`` reports them, nobody is told that they are here.
+/// Raft's order, and returns what may be sent then (``Output``). Two things become durable later, so that a hung disk does not
+/// block the caller. Entries are not acknowledged until ``durable(_:now:)`` reports them. After a change of the term or the
+/// vote, nothing is sent until ``written(_:_:)`` reports that it is on disk.
 ///
 /// After the first write that fails it is closed. It takes nothing in and says nothing more, so that another node leads: nobody
 /// knows what the disk has kept.
@@ -23,10 +24,19 @@ public final class ReplicatedLog {
     /// first of them. Clients may have been told that they were written. When it throws, the log is closed and keeps them.
     public var onAbandoned: ((LSN) throws(WALError) -> Void)?
 
-    private let file: MetadataFile
-    private let mark: CommittedMark
+    private let files: MetadataFiles
     private let codec: Codec
     private var marked: LSN
+    /// What the next ``MetadataWrite`` must contain.
+    private var unwritten: (metadata: Bool, committed: LSN?) = (false, nil)
+    /// Of the last ``MetadataWrite``.
+    private var version: UInt64 = 0
+    private var isWriting = false
+    /// The version of the write that makes the term and the vote durable; nil when they are.
+    private var voteVersion: UInt64?
+    /// What waits for that write. Raft repeats messages that are lost, so only the newest are kept.
+    private var held = Output()
+    private static let heldMessagesMax = 64
 
     /// How large a batch from a peer may be.
     public static let batchBytesMax = 65 << 20
@@ -39,7 +49,7 @@ public final class ReplicatedLog {
         /// The new commit index, when it moved.
         public var committed: LSN?
         public var notices: [RaftNotice] = []
-        /// Entries were added that are not on disk: write them (``Log/writeHere(bytesMax:)``), or ``Log/wake()`` its thread.
+        /// Entries were added that are not on disk: ``Log/wake()`` its thread.
         public var hasUnwritten = false
     }
 
@@ -54,8 +64,7 @@ public final class ReplicatedLog {
             memberships: stored.memberships, committed: stored.committed, now: now)
         entries = stored.entries
         metadata = stored.metadata
-        file = stored.file
-        mark = stored.mark
+        files = MetadataFiles(metadata: stored.file, mark: stored.mark)
         marked = stored.committed
         self.codec = codec
     }
@@ -92,6 +101,10 @@ public final class ReplicatedLog {
         guard case .append(var append) = message else {
             return carryOut(raft.handle(.message(from: peer, message), now: now), arriving: [])
         }
+        // Truncating the log waits for the disk, and follows a change of term. It is put off until the new term is on disk,
+        // which shows that the disk works. The leader sends the entries again.
+        let mayTruncate = append.prev.lsn < raft.last && (append.term > raft.term || voteVersion != nil)
+        let batches = mayTruncate ? [] : batches
         append.batches = []
         for batch in batches { append.batches.append(try batch.descriptor()) }
         return carryOut(raft.handle(.message(from: peer, .append(append)), now: now), arriving: batches)
@@ -164,13 +177,17 @@ public final class ReplicatedLog {
     }
 
     private func restart(at baseline: Baseline) throws(WALError) {
-        metadata.installing = baseline
-        try file.save(metadata)
-        try entries.reset(to: baseline)
-        try mark.save(baseline.position.lsn, isSynced: true)
-        marked = baseline.position.lsn
-        metadata.finishInstalling(baseline)
-        try file.save(metadata)
+        version += 1
+        unwritten.committed = nil
+        try files.write(version) { () throws(WALError) in
+            metadata.installing = baseline
+            try files.metadata.save(metadata)
+            try entries.reset(to: baseline)
+            try files.mark.save(baseline.position.lsn, isSynced: true)
+            marked = baseline.position.lsn
+            metadata.finishInstalling(baseline)
+            try files.metadata.save(metadata)
+        }
     }
 
     // MARK: Memberships and commits on disk
@@ -180,25 +197,20 @@ public final class ReplicatedLog {
     /// - Returns: whether it is news.
     public func told(_ record: MembershipRecord) -> Bool {
         guard failure == nil, record.position.lsn > membershipLSN else { return false }
-        do throws(WALError) {
-            metadata.told = record
-            try file.save(metadata)
-            return true
-        } catch {
-            close(error)
-            return false
-        }
+        metadata.told = record
+        unwritten.metadata = true
+        return true
     }
 
     /// Keeps the newest committed membership, as soon as its entry is on this disk: purging may take that entry later.
-    private func keepMembership() throws(WALError) {
+    private func keepMembership() {
         let kept = metadata.membership?.position.lsn ?? .zero
         guard raft.membershipLSN > kept else { return }
         let final = min(raft.committed, raft.durable)
         guard let record = raft.membershipRecords.last(where: { $0.position.lsn <= final }), record.position.lsn > kept
         else { return }
         metadata.membership = record
-        try file.save(metadata)
+        unwritten.metadata = true
     }
 
     /// Lets the next start know how far the log must reach. Call it now and then; it does not wait for the disk.
@@ -206,12 +218,48 @@ public final class ReplicatedLog {
     /// It fails when somebody has deleted the log's folder, although files that are open can still be written.
     public func markCommitted() {
         let final = min(raft.committed, raft.durable)
-        guard failure == nil, final > marked else { return }
-        do throws(WALError) {
-            try mark.save(final)
-            marked = final
-        } catch { close(error) }
+        guard voteVersion == nil, final > marked else { return }
+        (marked, unwritten.committed) = (final, final)
     }
+
+    /// Whether the metadata on disk is outdated. Entries must not be purged then: it may lack their membership.
+    public var hasUnwrittenMetadata: Bool { unwritten.metadata || isWriting }
+
+    /// What to write next; nil if there is nothing, or a write is in flight. Ask after every other call.
+    public func nextMetadataWrite() -> MetadataWrite? {
+        guard failure == nil, !isWriting, unwritten.metadata || unwritten.committed != nil else { return nil }
+        isWriting = true
+        return takeUnwritten()
+    }
+
+    /// Takes in the result of ``MetadataWrite/run()``, and returns the messages that waited for it.
+    public func written(_ write: MetadataWrite, _ result: Result<Void, WALError>) -> Output {
+        isWriting = false
+        if case .failure(let error) = result { close(error) }
+        guard failure == nil, let voteVersion, write.version >= voteVersion, write.metadata != nil else {
+            return Output()
+        }
+        defer { (self.voteVersion, held) = (nil, Output()) }
+        held.pump = raft.peers.map(\.peer)
+        return held
+    }
+
+    /// Writes the metadata and the committed mark on the calling thread, before the log is closed.
+    public func flushMetadata() {
+        markCommitted()
+        unwritten.metadata = true
+        if failure == nil, case .failure(let error) = takeUnwritten().run() { close(error) }
+    }
+
+    private func takeUnwritten() -> MetadataWrite {
+        version += 1
+        defer { unwritten = (false, nil) }
+        return MetadataWrite(
+            version: version, metadata: unwritten.metadata ? metadata : nil, committed: unwritten.committed,
+            files: files)
+    }
+
+    var isVoteDurable: Bool { voteVersion == nil }
 
     // MARK: Out
 
@@ -220,7 +268,8 @@ public final class ReplicatedLog {
         do throws(WALError) {
             if let state = effects.hardState {
                 metadata.hardState = state
-                try file.save(metadata)
+                unwritten.metadata = true
+                voteVersion = version + 1
             }
             if effects.restartLogAfter != nil {
                 guard let baseline else { preconditionFailure("the log is to begin anew without a baseline") }
@@ -240,13 +289,15 @@ public final class ReplicatedLog {
                 let entry = try own.membership.map { membership throws(WALError) in try Entry(membership: membership) }
                 try entries.append(try encode([entry ?? .noOp], first: own.first, codec: .none), wakes: false)
             }
-            try keepMembership()
         } catch {
             close(error)
             return Output()
         }
+        keepMembership()
+        if !isVoteDurable { held.messages = (held.messages + effects.messages).suffix(Self.heldMessagesMax) }
         return Output(
-            messages: effects.messages, pump: effects.pump, committed: effects.committed, notices: effects.notices,
+            messages: isVoteDurable ? effects.messages : [], pump: effects.pump, committed: effects.committed,
+            notices: effects.notices,
             hasUnwritten: !effects.store.isEmpty || effects.append != nil)
     }
 

@@ -139,6 +139,8 @@ package struct ComparedTable: Codable, Sendable, Equatable {
     package struct Found: Sendable {
         package var tables: [ComparedTable] = []
         package var skipped: [String] = []
+        /// Tables that the server cannot open, and why.
+        package var unreadable: [(table: String, reason: String)] = []
     }
 
     /// - Parameters:
@@ -179,12 +181,17 @@ package struct ComparedTable: Codable, Sendable, Equatable {
             ORDER BY TABLE_SCHEMA, TABLE_NAME
             """
         ).rows {
+            guard let name = TableRange.Name(row) else { continue }
+            if row[2] == nil || columns[name] == nil, let reason = try whyUnreadable(name, session) {
+                found.unreadable.append((name.description, reason))
+                continue
+            }
             // Somebody may have dropped it meanwhile.
-            guard let name = TableRange.Name(row), let columns = columns[name] else { continue }
+            guard let columns = columns[name] else { continue }
             let table = ComparedTable(name, columns: columns, key: keys[name]?.compactMap { $0[2] } ?? [])
             let types = Dictionary(columns.map { ($0[2], $0[3] ?? "") }) { first, _ in first }
             if row[2] != "InnoDB" {
-                found.skipped.append("\(name.description) is \(row[2] ?? "damaged"), not InnoDB")
+                found.skipped.append("\(name.description) is \(row[2] ?? "of an unknown engine"), not InnoDB")
             } else if needsKey, table.key.isEmpty {
                 found.skipped.append("\(name.description) has no primary key")
             } else if needsKey, table.key.contains(where: { ["enum", "set"].contains(types[$0.name]) }) {
@@ -194,6 +201,17 @@ package struct ComparedTable: Codable, Sendable, Equatable {
             }
         }
         return found
+    }
+
+    private static func whyUnreadable(_ name: TableRange.Name, _ session: SQLSession) throws(SQLError) -> String? {
+        do throws(SQLError) {
+            try session.query(
+                "SELECT 1 FROM \(SQLSession.quoted(name.schema)).\(SQLSession.quoted(name.table)) LIMIT 0")
+            return nil
+        } catch {
+            guard error.kind == .server else { throw error }
+            return error.isDamage ? error.message : nil
+        }
     }
 
     /// - Parameter columns: Rows with the schema, the table, the column, its type and whether it is virtual.

@@ -234,6 +234,9 @@ package final class BridgeVerification: RowComparison {
         if let only, found.tables.isEmpty, !status.differs {
             throw AgentError(found.skipped.first ?? "there is no table \(only); write SCHEMA.TABLE")
         }
+        if let (table, reason) = found.unreadable.first {
+            throw AgentError("\(table) cannot be read at this site: \(reason)")
+        }
         for text in found.skipped { skip(text) }
         for table in found.tables where !differing.allows(table) {
             skip("the rows of \(table.description), because its definition differs")

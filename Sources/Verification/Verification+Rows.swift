@@ -1,4 +1,5 @@
 import APIModel
+import ClusterCore
 import Foundation
 import Keeper
 import MariaDBClient
@@ -20,7 +21,8 @@ extension Verification {
             let tables = try await checks.read { session throws(SQLError) in
                 try ComparedTable.find(in: range, session)
             }
-            found = found || !tables.tables.isEmpty
+            found = found || !tables.tables.isEmpty || !tables.unreadable.isEmpty
+            for (table, reason) in tables.unreadable { driver.found(Damage(object: table, reason: reason)) }
             for note in tables.skipped { skip(note) }
             for table in tables.tables where !differing.allows(table) {
                 skip("the rows of \(table.description), because its definition differs")
@@ -28,9 +30,22 @@ extension Verification {
             try await compare(tables.tables.filter(differing.allows), share: share, &batch, checks)
         }
         try await collect(&batch, checks)
+        try requireNoDamage(only: only)
         if let only, !found {
             throw AgentError(status.skipped.first ?? "there is no table \(only); write SCHEMA.TABLE")
         }
+    }
+
+    /// A follower finds its damage when it computes the checksums, and is then missing from the answers.
+    func requireNoDamage(only: String?) throws(AgentError) {
+        let lines = context.consensus.raft.membership.members.flatMap { member in
+            let objects = context.report(of: member.number)?.damaged ?? []
+            return objects.filter { only == nil || $0 == only }.map { "\(member.id) cannot read \($0)" }
+        }
+        guard !lines.isEmpty else { return }
+        throw AgentError(
+            lines.joined(separator: "; ")
+                + ". A member gets a copy automatically if another one is intact; see `wolfscale status`")
     }
 
     /// The tables of one range are looked up together.
@@ -84,8 +99,8 @@ extension Verification {
             let begin = ContinuousClock.now
             let ends: [[String]?]
             do { ends = try await sumBeginnings(of: rest.prefix(Self.tablesTogetherMax), batch, checks) } catch {
-                guard Self.isAboutOneTable(error) else { throw error }
-                // Clients hold locks there, or have changed the table.
+                guard Self.isAboutOneTable(error) || error.isDamage else { throw error }
+                // Clients hold locks there or have changed the table, or one of the tables is damaged.
                 try await compare(first, after: nil, rows: Self.rowsMin, share: share, &batch, checks)
                 rest = rest.dropFirst()
                 status.tables += 1
@@ -150,6 +165,7 @@ extension Verification {
                     try table.sum(after: start, rows: count, run, item, session)
                 }
             } catch {
+                if error.isDamage { return driver.found(Damage(object: table.description, reason: error.message)) }
                 guard Self.isAboutOneTable(error) else { throw error }
                 if Self.definitionChanged.contains(error.errno) { return skip(changed: table) }
                 guard rows > 1 else { return skip("\(table.description): a client holds a lock on its rows") }

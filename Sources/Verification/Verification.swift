@@ -136,6 +136,8 @@ package final class Verification: RowComparison {
                 // Another comparison has taken this one's place, or the agent stops. A cancelled SQL call throws an SQLError.
                 guard !Task.isCancelled else { return }
                 status.failure = "\(error)"
+                // Damage also causes a switchover, which may have ended the comparison.
+                do throws(AgentError) { try requireNoDamage(only: table) } catch { status.failure = "\(error)" }
                 failedAt = Date()
                 if status.differs { status.differedAt = Date().formatted(.iso8601) }
                 context.logger.warning("the comparison of the members' rows was given up: \(error)")

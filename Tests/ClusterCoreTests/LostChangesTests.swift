@@ -46,10 +46,24 @@ import Testing
         }
     }
 
+    @Test func aStatementThatTheReplicaCompletedIsCertainAndEarlierAccountsAreNotRepeated() {
+        let lost = changes(.account, .accountUncertain, .account)
+        var found = Self.nothing
+        found.completed = GTIDPosition([gtid(1)])
+        #expect(lost.plan(found).uncertain == [gtid(2)])
+        found.completed = GTIDPosition([gtid(2)])
+        #expect(lost.repairs(found) == [.apply(gtid(3))])
+    }
+
     @Test func ifNobodyCanTellOnlyACopyHelps() {
         #expect(changes(.account, .accountUncertain).repairs(Self.nothing) == nil)
         let reused = changes(.branchPrepared("a"), .branchEnded("a", commits: true), .branchPrepared("a"))
         #expect(reused.repairs(LostChanges.Found(preparedBranches: ["a"], tables: [])) == nil)
         #expect(reused.repairs(Self.nothing) == [.prepare(gtid(3))])
     }
+}
+
+extension LostChanges {
+    /// Nil if a transaction is uncertain.
+    fileprivate func repairs(_ found: Found) -> [Repair]? { plan(found).uncertain.isEmpty ? plan(found).repairs : nil }
 }

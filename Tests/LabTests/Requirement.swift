@@ -9,6 +9,7 @@ struct Requirement: Sendable {
     let isMet: @Sendable () throws -> Bool
 
     static let mounts = Requirement(name: "root, to mount a small tmpfs") { geteuid() == 0 }
+    static let loopDevices = Requirement(name: "root and loop devices, for power cuts") { PowerDisk.isAvailable }
     static let namespaces = Requirement(name: "root and nft, for network namespaces") { LabNetwork.isAvailable }
     static let emulatedWAN = Requirement(name: "root and /dev/net/tun, for an emulated WAN") {
         PacketWAN.obstacle == nil

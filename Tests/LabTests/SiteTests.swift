@@ -7,6 +7,27 @@ import Testing
 extension LabTests {
     /// Two places with ordinary servers: one votes, the other stands by.
     @Suite struct SiteTests {
+        @Test func aMoveWhoseLeaderDiesIsReportedAsDone() throws {
+            try LabTests.withCluster("site-move-killed", nodes: 0) { cluster in
+                let lab = try SiteLab(cluster, witness: false)
+                let leader = try cluster.leader()
+                // The lock keeps the leader in the middle of the move.
+                let session = try leader.client()
+                try session.query("LOCK TABLES accounts WRITE")
+                Thread {
+                    _ = try? Lab.eventually("the leader closes its writes") {
+                        cluster.tail(leader).contains("in the way of read_only")
+                    }
+                    leader.endAgent(SIGKILL)
+                }.start()
+                let output = try cluster.command(lab.hosts("west")[0], ["switchover", "--site", "west"])
+                #expect(
+                    !leader.agentIsRunning && lab.hosts("west").contains { output.contains("\($0.id) leads") },
+                    "\(output)")
+                session.close()
+            }
+        }
+
         @Test func theOtherSiteTakesOverAsAWholeByPlanAndInADisaster() throws {
             try LabTests.withCluster("sites", nodes: 0, settings: LabCluster.proxied) { cluster in
                 let lab = try SiteLab(cluster, witness: false)

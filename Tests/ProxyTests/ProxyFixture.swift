@@ -37,6 +37,7 @@ final class ProxyFixture: Sendable {
         // Longer than a busy machine stops a test.
         configuration.failoverWait = .seconds(120)
         configuration.loginTimeout = .seconds(120)
+        configuration.requiresBinlog = true
         settings(&configuration)
         let fixture = try await ProxyFixture(configuration)
         fixture.proxy.update(view)

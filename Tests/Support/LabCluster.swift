@@ -239,12 +239,14 @@ public final class LabCluster: @unchecked Sendable {
     /// Kills what still runs and removes the folder, unless `keep`.
     public func remove(keep: Bool = false) {
         for node in nodes {
+            node.disk?.thaw()
             node.signalAgent(SIGCONT)
             node.endAgent(SIGKILL)
             node.signalDatabase(SIGKILL)
         }
         for node in nodes {
             _ = try? Lab.eventually("\(node.id) is gone") { node.databasePID == nil }
+            node.disk?.remove()
         }
         if !keep && ProcessInfo.processInfo.environment["WOLFSCALE_LAB_KEEP"] == nil {
             do { try FileManager.default.removeItem(atPath: folder) } catch {

@@ -22,6 +22,8 @@ public final class LabNode: @unchecked Sendable {
     public var isSecured = false
     /// Whether the database listens on its namespace's loopback only; the lab then uses its socket.
     public var hidesDatabase = false
+    /// The disk of its data directory, if it has one of its own.
+    public var disk: PowerDisk?
     /// The authority that signed the API's certificate; nil while it speaks plain HTTP.
     public var apiAuthority: String?
     private let lock = NSLock()
@@ -224,6 +226,9 @@ public final class LabNode: @unchecked Sendable {
         return (status, Data(output[..<end].utf8))
     }
 
+    /// The warnings of `/status`, one a line.
+    public func warnings() throws -> String { try status().warnings?.joined(separator: "\n") ?? "" }
+
     /// - Parameter timeout: Short for whoever asks one node after the other.
     public func status(timeout: TimeInterval = 30) throws -> LabStatus {
         let answer = try http("GET", "/status", timeout: timeout)
@@ -254,6 +259,7 @@ public struct LabStatus: Decodable, Sendable {
         public var lastCopy: String?
         public var loggedThroughLsn: UInt64?
     }
+    public var warnings: [String]?
     public var backup: Backup?
     public var node: Node
     public var raft: Raft

@@ -17,6 +17,9 @@ public protocol ClusterAdministration: Sendable {
     func pause(_ request: PauseRequest) async throws(AdministrationError) -> PauseResult
     /// Restarts this node's database, for another release of MariaDB. Returns when that has begun. Never passed on.
     func restartDatabase() async throws(AdministrationError) -> MemberStatus
+    /// Lets this node's database continue although it is in doubt, when there is no other to copy. Never passed on.
+    func trustDatabase() async throws(AdministrationError) -> MemberStatus
+
     /// Gives this node a new certificate, and a new key if the old one was stolen. Never passed on.
     func renewCertificate(_ request: CertificateRenewalRequest) async throws(AdministrationError) -> RenewedCertificate
     /// Makes this node the cluster by itself, when most hosts are lost. Never passed on.

@@ -146,6 +146,7 @@ struct TransactionRun: Sendable {
             var gtid = answer.trackedVariables["last_gtid"]
             let changed = key != nil || results.contains { $0.affectedRows > 0 }
             if !session.configuration.tracksLastGTID, changed { gtid = try session.query("SELECT @@last_gtid").scalar }
+            if changed { try WriteOutcome.requireLogged(gtid, session) }
             return .committed(results, gtid: gtid?.isEmpty == true ? nil : gtid)
         } catch {
             // The database rolls back what it refuses for these reasons; of others the outcome is not known.

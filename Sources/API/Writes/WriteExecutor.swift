@@ -1,5 +1,6 @@
 import ClusterCore
 import MariaDBClient
+import Probes
 
 /// Carries writes out at the leader's database.
 struct WriteExecutor: Sendable {
@@ -108,5 +109,14 @@ struct WriteOutcome: Sendable {
             gtid = try session.query("SELECT @@last_gtid").scalar
         }
         if gtid?.isEmpty == true { gtid = nil }
+        if isDDL || affectedRows > 0 { try Self.requireLogged(gtid, session) }
+    }
+
+    /// A server whose binary log has switched itself off commits without the quorum, and reports no new GTID. (I18)
+    static func requireLogged(_ gtid: String?, _ session: SQLSession) throws(SQLError) {
+        guard gtid == nil || !session.configuration.tracksLastGTID, try !DatabaseProbe.isBinlogOpen(session) else {
+            return
+        }
+        throw SQLError(kind: .lost, message: "the leader's binary log is off, so the write has reached no other member")
     }
 }

@@ -46,8 +46,8 @@ package struct APITokenFile: Sendable {
         let value = try body(&book)
         if book != before {
             let text = String(decoding: try book.encoded(), as: UTF8.self) + "\n"
-            try PrivateFile.write(text, to: path, mode: 0o600, replacing: true)
-            PrivateFile.giveToOwnerOfFolder(path)
+            try DurableFile.write(text, to: path, mode: 0o600, replacing: true)
+            DurableFile.giveToOwnerOfFolder(path)
         }
         return (value, book, stamp)
     }
@@ -59,7 +59,7 @@ package struct APITokenFile: Sendable {
         guard descriptor >= 0 else {
             throw AgentError("\(path) cannot be opened: \(String(cString: strerror(errno)))")
         }
-        PrivateFile.giveToOwnerOfFolder(path)
+        DurableFile.giveToOwnerOfFolder(path)
         while flock(descriptor, LOCK_EX) != 0 {
             guard errno == EINTR else {
                 let reason = String(cString: strerror(errno))

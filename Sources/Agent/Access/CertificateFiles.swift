@@ -17,15 +17,8 @@ package struct CertificateFolder {
             url.deleteLastPathComponent()
         }
         for folder in missing.reversed() {
-            do {
-                try manager.createDirectory(
-                    atPath: folder.path, withIntermediateDirectories: false, attributes: [.posixPermissions: 0o700])
-            } catch {
-                // Another command, or the agent, may have made it meanwhile.
-                guard !manager.fileExists(atPath: folder.path) else { continue }
-                throw CommandFailure("\(folder.path) cannot be made: \(error.localizedDescription)")
-            }
-            PrivateFile.giveToOwnerOfFolder(folder.path)
+            try DurableFile.makeDirectory(folder.path)
+            DurableFile.giveToOwnerOfFolder(folder.path)
         }
     }
 
@@ -36,8 +29,8 @@ package struct CertificateFolder {
     }
 
     package func write(_ text: String, to path: String, isPrivate: Bool, replacing: Bool) throws(CommandFailure) {
-        try PrivateFile.write(text, to: path, mode: isPrivate ? 0o600 : 0o644, replacing: replacing)
-        PrivateFile.giveToOwnerOfFolder(path)
+        try DurableFile.write(text, to: path, mode: isPrivate ? 0o600 : 0o644, replacing: replacing)
+        DurableFile.giveToOwnerOfFolder(path)
         print("wrote \(path)")
     }
 }

@@ -67,11 +67,11 @@ struct CertificateRenewal: Sendable {
 
     /// A new key waits beside the old one until the certificate is there: whatever ends the agent meanwhile, it finds a pair that fits.
     private func put(_ issued: PeerAnswer.Issued, _ key: String?, _ files: TLSFiles) throws {
-        if let key { try PrivateFile.write(key, to: files.nextPrivateKey, mode: 0o600, replacing: true) }
+        if let key { try DurableFile.write(key, to: files.nextPrivateKey, mode: 0o600, replacing: true) }
         if try String(contentsOfFile: files.ca, encoding: .utf8) != issued.ca {
-            try PrivateFile.write(issued.ca, to: files.ca, mode: 0o644, replacing: true)
+            try DurableFile.write(issued.ca, to: files.ca, mode: 0o644, replacing: true)
         }
-        try PrivateFile.write(issued.certificate, to: files.certificate, mode: 0o644, replacing: true)
+        try DurableFile.write(issued.certificate, to: files.certificate, mode: 0o644, replacing: true)
         if key != nil { try files.takeNextPrivateKey() }
     }
 }
@@ -80,9 +80,7 @@ extension TLSFiles {
     var nextPrivateKey: String { privateKey + ".next" }
 
     func takeNextPrivateKey() throws(AgentError) {
-        guard rename(nextPrivateKey, privateKey) == 0 else {
-            throw AgentError("\(privateKey) cannot be replaced: \(String(cString: strerror(errno)))")
-        }
+        do { try DurableFile.move(nextPrivateKey, to: privateKey) } catch { throw AgentError("\(error)") }
     }
 
     /// Signs a member's request, where the CA's key is.

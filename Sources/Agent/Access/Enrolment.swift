@@ -33,7 +33,7 @@ struct Enrolment {
         // The certificate last: it is what tells that all of it is there.
         for (text, path) in [(issued.ca, files.ca), (issued.certificate, files.certificate)] {
             _ = try CertificateFolder(URL(fileURLWithPath: path).deletingLastPathComponent().path)
-            try PrivateFile.write(text, to: path, mode: 0o644, replacing: true)
+            try DurableFile.write(text, to: path, mode: 0o644, replacing: true)
         }
         logger.notice("this node has its certificate", metadata: ["file": "\(files.certificate)"])
     }
@@ -45,7 +45,7 @@ struct Enrolment {
         }
         let key = CertificateRequest.makeKey()
         _ = try CertificateFolder(URL(fileURLWithPath: files.privateKey).deletingLastPathComponent().path)
-        try PrivateFile.write(key, to: files.privateKey, mode: 0o600, replacing: false)
+        try DurableFile.write(key, to: files.privateKey, mode: 0o600, replacing: false)
         return key
     }
 

@@ -99,8 +99,8 @@ package struct JoinTokenStore: Sendable {
     private func save(_ entry: Entry, replacing: Bool) throws {
         let text = String(decoding: try JSONEncoder().encode(entry), as: UTF8.self)
         _ = try CertificateFolder(folder)
-        try PrivateFile.write(text, to: path(entry.digest), mode: 0o600, replacing: replacing)
-        PrivateFile.giveToOwnerOfFolder(path(entry.digest))
+        try DurableFile.write(text, to: path(entry.digest), mode: 0o600, replacing: replacing)
+        DurableFile.giveToOwnerOfFolder(path(entry.digest))
     }
 
     private func prune(now: Date) {

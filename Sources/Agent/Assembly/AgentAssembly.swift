@@ -43,7 +43,7 @@ struct AgentAssembly {
         await PreviousServer(paths: ServerPaths(dataDirectory: configuration.node.dataDirectory), logger: logger)
             .waitUntilGone()
         try StartChecks(configuration: configuration).run()
-        let store = try StateStore.open(in: directory)
+        let store = try StateStore.openOrReplace(in: directory, logger: logger)
         let network = try await startNetwork()
         let start = try await LogPreparation(
             configuration: configuration, directory: directory, store: store, network: network,

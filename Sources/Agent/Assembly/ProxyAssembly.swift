@@ -32,7 +32,7 @@ struct ProxyAssembly {
         ) { _ in readiness.reached(.proxy) }
         await NodeLoop.run {
             node.proxy = proxy
-            let topology = ProxyTopology(node.context, served: node.served, proxy: proxy)
+            let topology = ProxyTopology(node, proxy: proxy)
             node.context.onChange = { topology.refresh() }
             node.consensus.onTick = { topology.renewLease() }
             topology.refresh()

@@ -6,6 +6,7 @@ import Keeper
 import MariaDBClient
 import NodeRuntime
 import Probes
+import Proxy
 import ReplicatedLog
 
 /// Where a request goes that comes by HTTP or through a proxy: to this node's database, or to the leader's.
@@ -67,6 +68,11 @@ extension Node {
 
     // MARK: Reads
 
+    /// This member's database, while it answers reads as the leader's would.
+    var readableAddress: (address: BackendAddress, secondsBehind: Int)? {
+        settings.matchesLeader ? served.readableAddress : nil
+    }
+
     /// From where `POST /query` can read.
     struct Reading: Sendable {
         var isReadable: Bool
@@ -95,7 +101,7 @@ extension Node {
 
     /// A replica that is running, and not too far behind. Without a leader nobody knows how far that is, so with a bound none is read.
     private var isReadableReplica: Bool {
-        guard let replica = served.readableAddress else { return false }
+        guard let replica = readableAddress else { return false }
         let bound = configuration.proxy.maxStalenessSeconds
         guard bound > 0 else { return true }
         guard consensus.raft.leader != nil else { return false }
@@ -121,6 +127,6 @@ extension Node {
             leaseMS: UInt64(min(max(lease, .zero), Raft.leaseMax) / .milliseconds(1)),
             reason: isPrimary
                 ? "" : leader.map { "\($0) leads, and its database is not writable yet" } ?? "no member is leader",
-            members: raft.membership.members.map(\.api).filter { !$0.isEmpty })
+            members: raft.membership.members.map(\.api).filter { !$0.isEmpty }, takesReads: readableAddress != nil)
     }
 }

@@ -128,21 +128,34 @@ struct NodeAdministration: ClusterAdministration {
     }
 
     func pause(_ request: PauseRequest) async throws(AdministrationError) -> PauseResult {
-        node.context.setPause(seconds: request.seconds)
+        let result = node.context.setPause(seconds: request.seconds)
+        await node.context.history.drain()
+        return result
     }
 
     func restartDatabase() async throws(AdministrationError) -> MemberStatus {
+        try database().restart()
+        return try ownStatus()
+    }
+
+    func trustDatabase() async throws(AdministrationError) -> MemberStatus {
+        try database().rebuild.trustOnRequest()
+        return try ownStatus()
+    }
+
+    private func ownStatus() throws(AdministrationError) -> MemberStatus {
         guard let member = node.consensus.raft.membership[node.identity.number] else {
             throw .unavailable(reason: "this node is not a member yet", retryAfterSeconds: 2)
         }
-        try database().restart()
         return node.memberStatus(member)
     }
 
     func renewCertificate(
         _ request: CertificateRenewalRequest
     ) async throws(AdministrationError) -> RenewedCertificate {
-        try await node.credentials.renewCertificate(isStolen: request.stolen == true)
+        let renewed = try await node.credentials.renewCertificate(isStolen: request.stolen == true)
+        await node.context.history.drain()
+        return renewed
     }
 
     func recover(_ request: RecoveryRequest) async throws(AdministrationError) -> RecoveryPlan {

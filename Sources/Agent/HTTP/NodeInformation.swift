@@ -34,7 +34,13 @@ final class NodeInformation: ClusterInformation {
     func status() async -> NodeStatus { await node.status }
     func cluster() async -> ClusterStatus { await node.clusterStatus }
     func health() async -> Health { await node.health }
-    func events(limit: Int) async -> [EventRecord] { await node.context.history.events(last: limit).records }
+    func events(limit: Int) async -> [EventRecord] {
+        // The stored history cannot be read while its disk hangs.
+        guard await !node.context.logDisk.isSuspect else {
+            return await Array(node.context.history.recent.suffix(limit)).records
+        }
+        return await node.context.history.events(last: limit).records
+    }
 
     func galeraEndpoints() async -> [EndpointHealth] { await node.site?.bridge.endpointHealth ?? [] }
 

@@ -88,6 +88,7 @@ extension Node: NodeSpeaker {
             report.verification = served.comparison?.status
         }
         served.fill(&report)
+        settings.fill(&report)
         rota.fill(&report)
         return report
     }
@@ -113,6 +114,7 @@ extension Node: NodeSpeaker {
         credentials.passes.received(report.apiKey, from: peer.rawValue, isLinked: report.apiByLink == true)
         if let renewed = report.renewedKeys { credentials.learn(renewedKeys: renewed) }
         if let pause = report.pause { context.take(pause) }
+        if peer == consensus.raft.leader { settings.received(report) }
         served.heard(report, fromLeader: peer == consensus.raft.leader)
         credentials.apiTokens.heard(report.tokens, from: peer, now: now)
         context.tellMembership(to: peer, whoKnows: report.membership)

@@ -83,7 +83,7 @@ extension Node {
         if context.pause.isOn {
             warnings.append("repairs are paused until \(context.pause.until); `wolfscale resume` ends that")
         }
-        warnings += flowWarnings
+        warnings += flowWarnings + settings.warnings
         for one in served.comparison?.status.differences ?? [] {
             warnings.append("\(one.node) has other rows in \(one.table) than the leader; see `wolfscale verify`")
         }
@@ -100,7 +100,7 @@ extension Node {
     var health: Health {
         let raft = consensus.raft
         guard raft.leader != nil else { return .failing(reason: "no leader is known") }
-        if let obstacle = flow.obstacle { return .failing(reason: obstacle) }
+        if let obstacle = flow.obstacle ?? context.logDisk.fault { return .failing(reason: obstacle) }
         if context.isLeftBehind { return .failing(reason: "the log no longer reaches back to what this node has") }
         return served.health
     }
@@ -125,6 +125,7 @@ extension Node {
                 reason: "the disk of \(folder) is nearly full, so this node accepts no more data",
                 action: "waiting for room", advice: "free some space there")
         }
+        if database == nil, let fault = context.logDisk.fault { return MemberProblem(stall: fault, leads: false) }
         return served.problem
     }
 

@@ -33,6 +33,7 @@ final class Node: NodePart {
     let permits: RebuildPermits
     let rota: BackupRota
     let orphanService: OrphanService
+    let settings: SettingsComparison
     /// Asked by other members for its sessions.
     var proxy: MySQLProxy?
 
@@ -70,6 +71,7 @@ final class Node: NodePart {
             served = ServedSite(bridge, leadership: leadership)
         }
         orphanService = OrphanService(context, served: served)
+        settings = SettingsComparison(context, served: served)
         context.speaker = self
     }
 
@@ -106,7 +108,8 @@ final class Node: NodePart {
         context.administration.promoteLearners()
         primarySite.moveVotes()
         address.update()
-        consensus.replica.markCommitted()
+
+        context.logDisk.check(work: consensus.log.durable)
         flow.update(context.reports, now: Consensus.now)
         leadership.refresh()
         served.runPeriodicTasks()
@@ -114,6 +117,8 @@ final class Node: NodePart {
         rota.runPeriodicTasks()
         context.sendReport()
         context.onChange?()
+        consensus.replica.markCommitted()
+        guard !consensus.replica.hasUnwrittenMetadata else { return }
         retention.run(applied: served.appliedLSN, everywhere: appliedEverywhere, mayLeaveBehind: site == nil) {
             [consensus] in consensus.handle(.trimmed(through: $0))
         }
@@ -163,7 +168,8 @@ final class Node: NodePart {
         primarySite.stop()
         orphanService.stop()
         consensus.stop()
-        consensus.replica.markCommitted()
+        context.logDisk.stop()
+        consensus.replica.flushMetadata()
         do { try await context.network.close().get() } catch {
             logger.warning("the peer links could not be closed", metadata: ["error": "\(error)"])
         }
@@ -244,6 +250,9 @@ extension Node: ConsensusObserver {
         }
         guard export.count > 0 else { return }
         database?.driver.orphans = export
+        // Once the log is cut, only this flag keeps the database from being replaced without an administrator's consent.
+        database?.driver.records.flags.insert(.hasAbandonedWrites)
+        context.history.flush()
         logger.critical(
             "the cluster went on without this node; transactions that only its log had are exported",
             metadata: ["path": "\(directory)"])

@@ -23,6 +23,7 @@ enum ProxySettings {
         settings.proxyProtocolNetworks = proxy.proxyProtocolNetworks.compactMap { IPNetwork($0) }
         settings.tellsClientAddress = proxy.proxyProtocolToServer
         settings.databasesTakeHeaders = configuration.database.managed && configuration.replication.mode == .quorum
+        settings.requiresBinlog = configuration.replication.mode == .quorum
         settings.allowsStaleReads = proxy.staleReads == .allow
         if let certificate = proxy.tlsCertificate, let key = proxy.tlsPrivateKey {
             try settings.useTLS(certificate: certificate, privateKey: key)

@@ -16,8 +16,9 @@ final class ProxyTopology {
         var address: BackendAddress
     }
 
-    private let context: NodeContext
-    private let served: any Served
+    private let node: Node
+    private var context: NodeContext { node.context }
+    private var served: any Served { node.served }
     private let proxy: MySQLProxy
     private var key: Key?
     private var epoch: UInt64 = 0
@@ -26,9 +27,8 @@ final class ProxyTopology {
     /// Since when no leader is known.
     private var leaderlessSince: ClusterCore.Instant?
 
-    init(_ context: NodeContext, served: any Served, proxy: MySQLProxy) {
-        self.context = context
-        self.served = served
+    init(_ node: Node, proxy: MySQLProxy) {
+        self.node = node
         self.proxy = proxy
     }
 
@@ -84,7 +84,7 @@ final class ProxyTopology {
     }
 
     private var replica: BackendAddress? {
-        guard context.consensus.raft.role != .leader, let own = served.readableAddress else { return nil }
+        guard context.consensus.raft.role != .leader, let own = node.readableAddress else { return nil }
         let bound = context.configuration.proxy.maxStalenessSeconds
         guard bound > 0 else { return own.address }
         var behind = Duration.seconds(own.secondsBehind)

@@ -3,6 +3,7 @@ import ClusterCore
 import Foundation
 import Keeper
 import NodeRuntime
+import Probes
 import Proxy
 import ReplicatedLog
 import Verification
@@ -38,6 +39,8 @@ protocol Served: LogApplier {
     /// For another member.
     func openCopy(for id: String) -> CopyStream
     var tunnelTarget: TunnelTarget { get }
+    /// Nil while its database has not been asked.
+    var resultSettings: ResultSettings? { get }
 
     /// Where this host's proxy sends writes, or reads; nil while it takes none.
     var writableAddress: BackendAddress? { get }
@@ -50,4 +53,13 @@ struct MemberProblem {
     var action: String?
     var advice: String?
     var refusesClients: Bool?
+}
+
+extension MemberProblem {
+    /// Of a member whose disk hangs or fails, or whose commits are stalled.
+    init(stall: String, leads: Bool) {
+        self.init(
+            reason: stall, action: leads ? "handing leadership on as soon as another member can take it" : nil,
+            advice: "check that host's storage and its kernel log (dmesg)")
+    }
 }

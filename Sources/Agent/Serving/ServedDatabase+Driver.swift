@@ -9,7 +9,10 @@ import ReplicatedLog
 
 /// What the database says, and what follows from it.
 extension ServedDatabase: DatabaseDriverDelegate {
-    func databaseMayLead(_ able: Bool) { leadership.setMayLead(able) }
+    func databaseMayLead(_ able: Bool) {
+        databaseCanLead = able
+        updateMayLead()
+    }
     func databaseResigns(_ reason: String) { leadership.resign(reason) }
     func databaseCannotBeCopied(_ reason: String) { copies.cancel(reason) }
 
@@ -60,7 +63,9 @@ extension ServedDatabase: DatabaseDriverDelegate {
         context.record("database.foreignTables", names)
     }
 
-    func databaseHasEmptied(_ table: TableName) -> Bool { relay.emptied.insert(table) }
+    func databaseHasEmptied(_ table: TableName) -> Bool { relay.skipped.insert(emptied: table) }
+
+    func databaseHasRemoteTables(_ tables: Set<TableName>) { relay.skipped.remote = RemoteTables(tables) }
 
     /// What only a database that takes writes can do: make the application's account and schema if they are missing, and let the
     /// events of the cluster run here. Both are replicated.

@@ -10,7 +10,10 @@ import Verification
 
 /// Says of this node's database why it does not do its job, what the agent is doing about it, and what a person can do.
 extension ServedDatabase {
-    var state: ServingState { earlyStart.isCatchingUp && driver.state == .replica ? .recovering : driver.state }
+    var state: ServingState {
+        guard driver.state == .replica else { return driver.state }
+        return stall != nil ? .stalled : earlyStart.isCatchingUp ? .recovering : .replica
+    }
     var lagSeconds: Double? { consensus.raft.committed <= appliedLSN ? 0 : driver.monitor?.channel?.lagSeconds }
     var orphans: OrphanExport? { driver.orphans }
     var comparison: (any RowComparison)? { verification }
@@ -30,6 +33,15 @@ extension ServedDatabase {
 
     var warnings: [String] {
         var warnings = [guaranteeBroken, importing.warning].compactMap { $0 }
+        if driver.repairableDamage == nil {
+            warnings += driver.damages.all.map {
+                "\($0.object) is damaged, and no member that answers is known to have it intact: \($0.reason). Restore it from a backup, or drop it"
+            }
+        }
+        warnings += driver.keptDatabases.map {
+            "\($0) is this member's former database. It may hold writes of clients that bypassed the proxy while its binary log was "
+                + "off. Compare it with the cluster, then delete it; see /usr/share/doc/wolfscale/docs/recover.md"
+        }
         if let tables = driver.monitor?.foreignTables, !tables.isEmpty {
             warnings.append(
                 "tables outside InnoDB are not held back until the quorum: "
@@ -53,6 +65,7 @@ extension ServedDatabase {
     }
 
     private var fault: MemberProblem? {
+        if let stall { return MemberProblem(stall: stall, leads: consensus.raft.role == .leader) }
         if let requested = rebuild.requested, state != .rebuilding {
             return rebuildable(requested.reason ?? "an administrator asked for a new copy of the database")
         }
@@ -63,6 +76,12 @@ extension ServedDatabase {
         case .primary, .replica:
             guard driver.stoppedAt == nil else {
                 return rebuildable("the database has stopped applying the log: \(driver.damage ?? "")")
+            }
+            if let damage = driver.repairableDamage {
+                let reason = "\(damage.object) is damaged: \(damage.reason)"
+                return isPrimary
+                    ? MemberProblem(reason: reason, action: "handing leadership on, to get a copy")
+                    : rebuildable(reason)
             }
             guard let deviation = driver.deviation else {
                 if let seconds = driver.monitor?.lockedSeconds, seconds >= Self.lockSecondsMax {
@@ -75,6 +94,13 @@ extension ServedDatabase {
                     return MemberProblem(
                         reason: "the database lacks what was written while this node was away",
                         action: "fetching and applying it")
+                }
+                if driver.monitor?.isBlockedForLong == true {
+                    let limit = configuration.replication.maxApplyBlockSeconds
+                    return MemberProblem(
+                        reason: "a client's lock keeps the database from applying the log, so reads go to the leader",
+                        action: limit > 0 && !context.pause.isOn ? "disconnecting that client after \(limit) s" : nil,
+                        advice: "find the session by SHOW PROCESSLIST there, and end its transaction")
                 }
                 guard driver.standsStill else { return nil }
                 return MemberProblem(
@@ -97,7 +123,9 @@ extension ServedDatabase {
             if driver.damage != nil { return rebuildable("the database does not start: \(reason)") }
             return MemberProblem(
                 reason: "the database does not start: \(reason)", action: "starting it again every second",
-                advice: "see \(configuration.node.dataDirectory)/mariadbd.err")
+                advice:
+                    "correct what \(configuration.node.dataDirectory)/mariadbd.err names; if the database's own files are the cause, "
+                    + "run `wolfscale rebuild \(identity.nodeID)`")
         case .restarting(let reason):
             return MemberProblem(reason: "the database is being restarted: \(reason)", action: "stopping it in order")
         case .fencing(let reason):
@@ -140,6 +168,11 @@ extension ServedDatabase {
     }
 
     private func rebuildable(_ reason: String) -> MemberProblem {
+        if let advice = rebuild.adviceOnDoubt {
+            return MemberProblem(
+                reason: reason, action: "waiting, because no member has a database that is known to be complete",
+                advice: advice)
+        }
         let command = "run `wolfscale rebuild \(identity.nodeID)`"
         guard let obstacle = rebuild.obstacle else {
             return MemberProblem(reason: reason, action: "replacing the database by a copy")

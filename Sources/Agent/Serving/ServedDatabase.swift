@@ -30,13 +30,18 @@ final class ServedDatabase: Served, Leadable, NodePart {
     let leadership: Leadership
     let relay: Relay
     let story: StoryTeller
-    private let flow: FlowControl
+    let flow: FlowControl
+    /// The disk of the database; nil if the agent does not run the server.
+    let disk: DiskWatch?
 
     /// Set once a commit went through without its quorum.
     var guaranteeBroken: String?
     var completingPromotion: Task<Void, Never>?
     /// Since when this node leads and its database still has to catch up.
-    private var promotingSince: ContinuousClock.Instant?
+    var promotingSince: ContinuousClock.Instant?
+    var nextHandoverForDamage = ContinuousClock.now
+    /// Whether the state of the database lets this member lead.
+    var databaseCanLead = false
 
     init(
         _ driver: DatabaseDriver, leadership: Leadership, relay: Relay, flow: FlowControl, story: StoryTeller,
@@ -48,6 +53,9 @@ final class ServedDatabase: Served, Leadable, NodePart {
         self.relay = relay
         self.flow = flow
         self.story = story
+        disk = driver.server.dataDirectory.map { [context] in
+            DiskWatch(directory: $0, limit: context.configuration.stallLimit, logger: context.logger)
+        }
         earlyStart = EarlyStart(driver)
         rebuild = Rebuild(context, driver)
         copies = CopyServer(context, driver)
@@ -71,8 +79,8 @@ final class ServedDatabase: Served, Leadable, NodePart {
 
     func runPeriodicTasks() {
         saveProgress()
-        resignWhenDiskIsFull()
-        leaveSlowPromotion()
+        driver.assessDamage(donors: damageOfDonors)
+        checkLeadership()
         story.lookAtMembers()
         driver.isPaused = context.pause.isOn
         if let lsn = consensus.raft.divergedAt {
@@ -93,6 +101,7 @@ final class ServedDatabase: Served, Leadable, NodePart {
             completingPromotion?.cancel()
             rebuild.asking?.cancel()
             earlyStart.stop()
+            disk?.stop()
             installed.stop()
             copies.cancel("the donor is stopping")
             backups?.stop()
@@ -147,39 +156,21 @@ final class ServedDatabase: Served, Leadable, NodePart {
     func prepareHandover() async { await verification.accounts.settle() }
     func stepDown(to target: NodeNumber?, abandoning: Bool) { driver.handle(.stepDown(target: target)) }
 
-    /// Commits that wait here can't be drained. Their server is fenced, as in a failover.
-    private func resignWhenDiskIsFull() {
-        guard flow.mustResign(Consensus.now), !context.pause.isOn, consensus.raft.role == .leader,
-            consensus.raft.transferTarget == nil, let successor = leadership.successor,
-            context.network.linkState(of: successor)?.peerObstacle.isEmpty == true
-        else { return }
-        leadership.resign("its disk is full, and that of another member is not")
-    }
-
-    /// One that was far behind when it was elected needs a while before it can lead. Another may be ready at once, such as the former
-    /// leader, whose server runs again.
-    private func leaveSlowPromotion() {
-        let committed = consensus.raft.committed
-        guard consensus.raft.role == .leader, state == .promoting, appliedLSN < committed else {
-            return promotingSince = nil
-        }
-        let since = promotingSince ?? .now
-        promotingSince = since
-        guard ContinuousClock.now - since > .seconds(2), !context.pause.isOn, consensus.raft.transferTarget == nil,
-            let next = leadership.successor, let report = context.recentReport(of: next), report.applied >= committed
-        else { return }
-        let reason =
-            "this host still has earlier writes to apply, and \(leadership.nextLeaderID(next)) can lead at once"
-        logger.notice("handing leadership on: \(reason)")
-        context.record("resigned", reason)
-        driver.handle(.stepDown(target: next))
-    }
-
     // MARK: Other members
+
+    private var damageOfDonors: [Set<String>] {
+        context.others.compactMap { context.recentReport(of: $0.number) }
+            .filter { $0.database == .primary || $0.database == .replica }.map { Set($0.damaged ?? []) }
+    }
+
+    var resultSettings: ResultSettings? { driver.monitor?.resultSettings }
 
     func fill(_ report: inout PeerReport) {
         report.sql = configuration.advertisedSQL
         (report.stoppedAt, report.rebuild, report.copiedAt) = (driver.differsAt, rebuild.progress, rebuild.copiedAt)
+        report.doubt = driver.doubt
+        let damaged = driver.damages.all.map(\.object)
+        report.damaged = damaged.isEmpty ? nil : damaged
         report.waitsForLock = driver.monitor?.waitsForLock
         report.plugins = driver.monitor?.plugins
         report.disabledEvents = driver.monitor?.disabledEvents
@@ -212,7 +203,10 @@ final class ServedDatabase: Served, Leadable, NodePart {
     var writableAddress: BackendAddress? { isPrimary ? local : nil }
 
     var readableAddress: (address: BackendAddress, secondsBehind: Int)? {
-        guard driver.role.state == .replica, !earlyStart.isCatchingUp else { return nil }
+        // New reads would wait behind an applier that waits for a lock, or miss what it cannot apply.
+        guard driver.role.state == .replica, !earlyStart.isCatchingUp, driver.damage == nil, stall == nil,
+            driver.monitor?.waitsForLock != true
+        else { return nil }
         return (local, Int(driver.monitor?.channel?.secondsBehind ?? 0))
     }
 

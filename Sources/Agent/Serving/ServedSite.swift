@@ -170,6 +170,8 @@ final class ServedSite: Served, Leadable, NodePart {
         }
     }
 
+    var resultSettings: ResultSettings? { bridge.resultSettings }
+
     var writableAddress: BackendAddress? { bridge.writableNode.map { .tcp(host: $0.host, port: $0.port) } }
 
     var readableAddress: (address: BackendAddress, secondsBehind: Int)? {
@@ -204,11 +206,11 @@ extension ServedSite: BridgeDriverDelegate {
     func bridgeRecorded(_ kind: String, _ reason: String) { context.record(kind, reason) }
 
     func siteMemoryChanged(_ memory: SiteMemory) {
-        do { try context.store.save(memory, as: Self.memoryKey) } catch { context.history.warnOfDisk(error) }
+        context.history.later { [key = Self.memoryKey] in try $0.save(memory, as: key) }
     }
 
     /// This site may be the next primary, or be it again when this agent has been restarted.
     func siteEventsChanged(_ events: SiteEvents) {
-        do { try context.store.save(events, as: Self.eventsKey) } catch { context.history.warnOfDisk(error) }
+        context.history.later { [key = Self.eventsKey] in try $0.save(events, as: key) }
     }
 }

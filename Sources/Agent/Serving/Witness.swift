@@ -4,6 +4,7 @@ import Foundation
 import Keeper
 import Logging
 import NodeRuntime
+import Probes
 import Proxy
 import ReplicatedLog
 import Verification
@@ -65,6 +66,7 @@ final class Witness: Served, NodePart {
     func fill(_ report: inout PeerReport) {}
     func heard(_ report: PeerReport, fromLeader: Bool) {}
     func openCopy(for id: String) -> CopyStream { .refused("\(identity.nodeID) has no database to copy") }
+    var resultSettings: ResultSettings? { nil }
     var tunnelTarget: TunnelTarget { .refused("\(identity.nodeID) has no database of its own") }
     var writableAddress: BackendAddress? { nil }
     var readableAddress: (address: BackendAddress, secondsBehind: Int)? { nil }

@@ -118,7 +118,8 @@ struct RouteTable {
         var fit: [(number: NodeNumber, replica: ProxyView.Replica, distance: Duration)] = []
         for (api, answer) in answers where now.duration(since: answer.askedAt) < Self.answerLifetime {
             let weight = answer.route.node.flatMap { rules.weights[$0] } ?? 1
-            guard answer.route.database == "replica", weight > 0, isFresh(answer, now: now),
+            guard answer.route.database == "replica", answer.route.takesReads != false, weight > 0,
+                isFresh(answer, now: now),
                 let address = answer.route.address.flatMap({ PeerAddress($0) }),
                 let distance = distances[api]?.shortest
             else { continue }

@@ -29,7 +29,10 @@ package struct Restore {
     /// - Parameter runsEvents: False for a server that is only looked at.
     package func run(to point: RestorePoint, runsEvents: Bool = false) throws {
         let paths = ServerPaths(dataDirectory: configuration.node.dataDirectory)
-        for path in [paths.data, paths.dataDirectory + "/wal/metadata"]
+        // The log gets its name last: until then no agent can start on what is there.
+        let log = paths.dataDirectory + "/wal.restoring"
+        let wasInterrupted = FileManager.default.fileExists(atPath: log) && CopyReceiver.isUnused(paths.data)
+        for path in (wasInterrupted ? [] : [paths.data]) + [paths.dataDirectory + "/wal/metadata"]
         where FileManager.default.fileExists(atPath: path) {
             throw CommandFailure(
                 "\(paths.dataDirectory) already has a database, and restore never overwrites one. Add --data-dir with an empty directory"
@@ -37,16 +40,15 @@ package struct Restore {
         }
         let directory: DataDirectory
         do { directory = try DataDirectory.open(paths.dataDirectory) } catch { throw CommandFailure("\(error)") }
-        // The log gets its name last: until then no agent can start on what is there.
-        let log = paths.dataDirectory + "/wal.restoring"
         do {
-            if FileManager.default.fileExists(atPath: log) { try FileManager.default.removeItem(atPath: log) }
-            try FileManager.default.createDirectory(atPath: log, withIntermediateDirectories: true)
+            if wasInterrupted { try DurableFile.remove(paths.data) }
+            try DurableFile.remove(log)
+            try DurableFile.makeDirectory(log)
             try unpack(point.copy, paths)
             try makeLog(point, in: log)
             if runsEvents { try noteEvents(at: point, in: directory) }
-            try FileManager.default.moveItem(atPath: paths.copy, toPath: paths.data)
-            guard rename(log, directory.wal) == 0 else { throw BackupError("\(directory.wal) is not empty") }
+            try DurableFile.move(paths.copy, to: paths.data)
+            try DurableFile.publish(log, as: directory.wal)
         } catch {
             for path in [paths.data, paths.copy, log] where FileManager.default.fileExists(atPath: path) {
                 do { try FileManager.default.removeItem(atPath: path) } catch let second {
@@ -82,7 +84,7 @@ package struct Restore {
                 "\(paths.dataDirectory) has \(space >> 20) MB free, and the database needs \(copy.dataBytes >> 20) MB and an eighth more"
             )
         }
-        try FileManager.default.createDirectory(atPath: paths.run, withIntermediateDirectories: true)
+        try DurableFile.makeDirectory(paths.run)
         var receiver = CopyReceiver(
             directory: paths.copy, backupProgram: try ManagedServer.findForCopies("mariadb-backup"),
             unpackProgram: try ManagedServer.findForCopies("mbstream"), log: paths.run + "/restore.log")

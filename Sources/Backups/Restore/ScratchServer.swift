@@ -68,7 +68,7 @@ package final class ScratchServer: Sendable {
             let arguments = [AgentVersion.executable, "start", "--config", folder + "/wolfscale.toml"]
             let started = try ChildProcess.spawn(arguments, log: folder + "/agent.log")
             agent = started
-            try "\(started)".write(toFile: folder + "/agent.pid", atomically: true, encoding: .utf8)
+            try DurableFile.write("\(started)", to: folder + "/agent.pid")
             return started
         }
     }

@@ -29,31 +29,9 @@ struct FolderStore: BackupStore {
         let path = folder + "/" + name
         let parent = URL(fileURLWithPath: path).deletingLastPathComponent().path
         do {
-            try FileManager.default.createDirectory(
-                atPath: parent, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
-            // A reader never sees half of it. Two writers have files of their own.
-            let unfinished = "\(path).\(getpid()).new"
-            let file = open(unfinished, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
-            guard file >= 0 else { throw Descriptor.Failure(code: errno) }
-            do {
-                defer { close(file) }
-                try Descriptor(file).write(bytes)
-                guard fsync(file) == 0 else { throw Descriptor.Failure(code: errno) }
-            } catch {
-                unlink(unfinished)
-                throw error
-            }
-            guard rename(unfinished, path) == 0 else { throw Descriptor.Failure(code: errno) }
-            try syncFolder(parent)
-        } catch { throw BackupError("cannot write \(path): \(Self.reason(error))") }
-    }
-
-    private func syncFolder(_ path: String) throws {
-        let descriptor = open(path, O_RDONLY | O_CLOEXEC)
-        guard descriptor >= 0 else { throw Descriptor.Failure(code: errno) }
-        defer { close(descriptor) }
-        // Some network file systems cannot, and need not.
-        guard fsync(descriptor) == 0 || errno == EINVAL else { throw Descriptor.Failure(code: errno) }
+            try DurableFile.makeDirectory(parent)
+            try DurableFile.write(bytes, to: path)
+        } catch { throw BackupError("cannot write a backup: \(error)") }
     }
 
     func get(_ name: String) throws -> [UInt8] {

@@ -142,7 +142,7 @@ package final class Backups {
             let isKnown = try folder != nil && state.value(Self.folderKey) == folder
             // Only a person knows that a folder is new, and not on a disk that is not mounted.
             if let destination, isAsked, !isKnown {
-                try FileManager.default.createDirectory(atPath: destination, withIntermediateDirectories: true)
+                try DurableFile.makeDirectory(destination, mode: 0o755)
             }
             try catalog.claim(
                 for: BackupCatalog.Owner(id: identity.clusterID, name: identity.clusterName), mayBeEmpty: !isKnown)

@@ -67,10 +67,9 @@ struct Adoption {
             try CopyReceiver.mark(server.dataDirectory, at: held.position)
             try setBinlogsAside()
             if isOnSameDisk {
-                try FileManager.default.moveItem(atPath: server.dataDirectory, toPath: paths.data)
+                try DurableFile.move(server.dataDirectory, to: paths.data)
             } else {
-                try FileManager.default.createSymbolicLink(
-                    atPath: paths.data, withDestinationPath: try OwnDisk.moveDown(server.dataDirectory))
+                try DurableFile.makeLink(at: paths.data, to: try OwnDisk.moveDown(server.dataDirectory))
             }
             _ = try NewCluster(
                 configuration: configuration, port: configuration.peerBinding.port, logger: Logger(label: "wolfscale")
@@ -78,6 +77,7 @@ struct Adoption {
                 in: directory.wal, log: LogID(UInt64.random(in: 0 ... .max)),
                 holding: NewCluster.Data(state: GTIDState(held.position.gtids)))
             try giveToOwner()
+            for path in [paths.dataDirectory, paths.data] { try DurableFile.syncFileSystem(of: path) }
         } catch {
             throw CommandFailure(undo(service, ownerBefore, after: error))
         }
@@ -91,9 +91,9 @@ struct Adoption {
         for name in index {
             let base = String(name.dropLast(".index".count)) + "."
             let aside = paths.dataDirectory + "/binlogs-before"
-            try files.createDirectory(atPath: aside, withIntermediateDirectories: true)
+            try DurableFile.makeDirectory(aside)
             for file in try files.contentsOfDirectory(atPath: server.dataDirectory) where file.hasPrefix(base) {
-                try files.moveItem(atPath: server.dataDirectory + "/" + file, toPath: aside + "/" + file)
+                try DurableFile.move(server.dataDirectory + "/" + file, to: aside + "/" + file)
             }
         }
     }
@@ -114,17 +114,17 @@ struct Adoption {
             if isLink(paths.data) {
                 try files.removeItem(atPath: paths.data)
             } else if !files.fileExists(atPath: server.dataDirectory) {
-                try files.moveItem(atPath: paths.data, toPath: server.dataDirectory)
+                try DurableFile.move(paths.data, to: server.dataDirectory)
             }
             try OwnDisk.moveUp(server.dataDirectory)
-            CopyReceiver.removeMark(in: server.dataDirectory)
+            try CopyReceiver.removeMark(in: server.dataDirectory)
             try ManagedServer.run(
                 "/bin/chown", ["-R", "\(ownerBefore.user):\(ownerBefore.group)", server.dataDirectory])
             try files.removeItem(atPath: paths.dataDirectory + "/wal")
             let aside = paths.dataDirectory + "/binlogs-before"
             if files.fileExists(atPath: aside) {
                 for file in try files.contentsOfDirectory(atPath: aside) {
-                    try files.moveItem(atPath: aside + "/" + file, toPath: server.dataDirectory + "/" + file)
+                    try DurableFile.move(aside + "/" + file, to: server.dataDirectory + "/" + file)
                 }
             }
             try service?.switchOn()

@@ -25,8 +25,7 @@ struct TrialStart {
             }
         }
         let paths = ServerPaths(dataDirectory: folder)
-        try files.createDirectory(
-            atPath: paths.temporary, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
+        try DurableFile.makeDirectory(paths.temporary)
         let user = geteuid() == 0 ? owner ?? "root" : nil
         let options = ServerOptions(
             paths: paths, number: NodeNumber(1), host: "127.0.0.1", port: try PortProbe.freePort(),
@@ -38,8 +37,8 @@ struct TrialStart {
                 directory: paths.data, temporary: paths.temporary, log: paths.errorLog, options: options
             ).run()
         } catch { return "a new database cannot be made with its settings: \(error)" }
-        try options.render().write(toFile: paths.optionFile, atomically: true, encoding: .utf8)
-        try "SELECT 1;\n".write(toFile: paths.initFile, atomically: true, encoding: .utf8)
+        try DurableFile.write(options.render(), to: paths.optionFile)
+        try DurableFile.write("SELECT 1;\n", to: paths.initFile)
         try giveToOwner()
         let server = try ChildProcess.spawn([try ManagedServer.find("mariadbd"), paths.marker], log: paths.errorLog)
         var hasEnded = false

@@ -37,7 +37,7 @@ extension BridgeCommand {
                 configuration: configuration, administrator: administrator, number: number, say: Self.say)
             let outcome = try preparation.run()
             if let output {
-                try outcome.optionFile.write(toFile: output, atomically: true, encoding: .utf8)
+                try DurableFile.write(outcome.optionFile, to: output, mode: 0o644)
                 Self.say("wrote \(output)")
             } else {
                 print(outcome.optionFile, terminator: "")
@@ -70,8 +70,8 @@ extension BridgeCommand {
             }
             var generator = SystemRandomNumberGenerator()
             let password = (0..<24).map { _ in UInt8.random(in: 0...255, using: &generator) }.hex
-            try PrivateFile.write(password + "\n", to: path, mode: 0o600, replacing: false)
-            PrivateFile.giveToOwnerOfFolder(path)
+            try DurableFile.write(password + "\n", to: path, mode: 0o600, replacing: false)
+            DurableFile.giveToOwnerOfFolder(path)
             Self.say("wrote \(path), the password of the agent's account")
         }
     }

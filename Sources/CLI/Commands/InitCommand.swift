@@ -74,15 +74,15 @@ struct InitCommand: ParsableCommand {
             try confirm()
         }
         // The password stands in it.
-        try PrivateFile.write(text, to: output, mode: 0o640, replacing: force)
+        try DurableFile.write(text, to: output, mode: 0o640, replacing: force)
         print("wrote \(output)")
         if FileManager.default.fileExists(atPath: token) {
             print("kept \(token), the HTTP API's token")
         } else {
-            try PrivateFile.write(try Self.randomText() + "\n", to: token, mode: 0o600, replacing: false)
+            try DurableFile.write(try Self.randomText() + "\n", to: token, mode: 0o600, replacing: false)
             print("wrote \(token), the HTTP API's token; members of one cluster need no common one")
         }
-        for path in [output, token] { PrivateFile.giveToOwnerOfFolder(path) }
+        for path in [output, token] { DurableFile.giveToOwnerOfFolder(path) }
         if let adoption { return try finish(adoption) }
         print("database.password must be the same on every member: copy the first member's to the others")
         print("next: look through \(output), then `wolfscale validate --config \(output)`")

@@ -5,7 +5,7 @@ import Foundation
 
 struct RecoverCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "recover", abstract: "Go on without a majority, when most hosts are lost for good.",
+        commandName: "recover", abstract: "Go on when most hosts are lost for good, or all databases are in doubt.",
         discussion: """
             Run it on the member with the most recent data, or with --site on any host there. Without both it changes nothing and says what would be missing. \
             If a lost host comes back, it stops taking writes, and keeps its data until you run `wolfscale rebuild` for it.
@@ -16,11 +16,24 @@ struct RecoverCommand: AsyncParsableCommand {
         String?
     @Option(help: "Instead: this host's site. All hosts elsewhere that do not answer are lost, and those here vote.")
     var site: String?
+    @Flag(
+        help:
+            "Instead: continue with this host's database, when `wolfscale status` advises that. The others get copies of it."
+    )
+    var trustDatabase = false
+
     @Flag(help: "Do not ask.") var yes = false
     @Flag(help: "Print the API's JSON as it is.") var json = false
 
+    func validate() throws {
+        if trustDatabase, lost != nil || site != nil {
+            throw ValidationError("--trust-database cannot be combined with --lost or --site")
+        }
+    }
+
     func run() async throws {
         let api = try LocalAPI(options.load())
+        if trustDatabase { return try await trust(api) }
         let body = try await api.send(.post, "/cluster/recover", body: RecoveryRequest(site: site, dryRun: true))
         if json, lost == nil, site == nil { return body.printAsIs() }
         let plan = try api.decode(RecoveryPlan.self, from: body)
@@ -37,6 +50,18 @@ struct RecoverCommand: AsyncParsableCommand {
             site == nil
             ? "Add hosts soon: there is one voter" : "The other hosts of its site vote as soon as they have caught up"
         print("\(plan.node) is the cluster now; `wolfscale members` shows it. \(advice)")
+    }
+
+    private func trust(_ api: LocalAPI) async throws {
+        if !yes {
+            try Confirmation.ask("This host's database will replace the others, although it may lack confirmed writes.")
+        }
+        let answer = try await api.send(.post, "/cluster/trust-database")
+        if json { return answer.printAsIs() }
+        let member = try api.decode(MemberStatus.self, from: answer)
+        print(
+            "the cluster continues with the database of \(member.id); `wolfscale members` shows the copies. Make a new backup soon"
+        )
     }
 
     static func text(_ plan: RecoveryPlan) -> String {

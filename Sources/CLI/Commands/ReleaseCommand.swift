@@ -94,10 +94,11 @@ struct ReleaseCommand: ParsableCommand {
                 try files.removeItem(atPath: to)
             }
             let parent = URL(fileURLWithPath: to).deletingLastPathComponent().path
-            try files.createDirectory(atPath: parent, withIntermediateDirectories: true)
-            try ManagedServer.run("/bin/mv", [source, to])
+            try DurableFile.makeDirectory(parent, mode: 0o755)
+            try DurableFile.move(source, to: target)
         }
         if source != data { try files.removeItem(atPath: data) }
         if geteuid() == 0, getpwnam(owner) != nil { try ManagedServer.run("/bin/chown", ["-R", "\(owner):", to]) }
+        try DurableFile.syncFileSystem(of: to)
     }
 }

@@ -2,6 +2,7 @@ import APIModel
 import ArgumentParser
 import ClusterCore
 import Foundation
+import NodeRuntime
 
 struct SwitchoverCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
@@ -33,11 +34,44 @@ struct SwitchoverCommand: AsyncParsableCommand {
             if !yes { try Confirmation.ask("The other site may lose writes.") }
         }
         let request = SwitchoverRequest(to: to, site: site, force: force ? true : nil, dryRun: dryRun ? true : nil)
-        let body = try await api.send(.post, "/cluster/switchover", body: request, timeout: .seconds(90))
+        let body = try await move(request, api)
         if json { return body.printAsIs() }
         let result = try api.decode(SwitchoverResult.self, from: body)
         if dryRun { return print("it could be done now: \(result.leaderID) would lead") }
         let pause = result.pauseMS.map { "; writes paused for \($0) ms" } ?? ""
         print("\(result.leaderID) leads, term \(result.term)\(pause)")
+    }
+
+    /// A move to another site is in the log, so the next leader completes it if this one fails before it can answer.
+    private func move(_ request: SwitchoverRequest, _ api: LocalAPI) async throws -> Data {
+        func cluster() async throws -> ClusterStatus {
+            try api.decode(ClusterStatus.self, from: try await api.send(.get, "/cluster"))
+        }
+        let before = site == nil || dryRun ? nil : try await cluster()
+        do {
+            return try await api.send(.post, "/cluster/switchover", body: request, timeout: .seconds(90))
+        } catch {
+            guard let before, before.bridge != true else { throw error }
+            guard var now = try? await cluster() else {
+                throw CommandFailure("\(error). The move may still complete: run `wolfscale status` on another host")
+            }
+            func isLeaderLost() -> Bool {
+                guard now.term == before.term, let leader = now.members.first(where: { $0.id == before.leaderID })
+                else { return now.term != before.term }
+                return leader.state == .offline
+            }
+            guard isLeaderLost() else { throw error }
+            let deadline = ContinuousClock.now + .seconds(60)
+            while .now < deadline {
+                if let leader = now.members.first(where: { $0.id == now.leaderID }), leader.site == site,
+                    leader.state == .active
+                {
+                    return try JSONEncoder().encode(SwitchoverResult(leaderID: leader.id, term: now.term))
+                }
+                try await Task.sleep(for: .milliseconds(200))
+                now = try await cluster()
+            }
+            throw error
+        }
     }
 }

@@ -31,6 +31,9 @@ int wolfscale_pipe(int ends[2]);
 /// `syncfs(2)`: everything on the descriptor's file system is on its disk; -1 with errno set.
 int wolfscale_sync_filesystem(int descriptor);
 
+/// When a file was created, in nanoseconds since 1970 (`statx(2)`); -1 if it is missing or its file system does not know.
+long long wolfscale_birth_time(const char *path);
+
 /// Gives the first `length` bytes of a file back to the disk; they read as zeros then. -1 where the file system cannot.
 int wolfscale_free_beginning(int descriptor, long long length);
 

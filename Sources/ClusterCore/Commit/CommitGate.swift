@@ -219,6 +219,8 @@ public struct CommitGate: Sendable {
         public static let disk = Holds(rawValue: 2)
         /// Followers are too far behind with applying.
         public static let appliers = Holds(rawValue: 4)
+        /// The files of a DDL statement are being synced.
+        public static let schemaFiles = Holds(rawValue: 8)
     }
 
     /// Whether commits wait on purpose.

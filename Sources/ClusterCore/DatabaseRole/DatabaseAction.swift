@@ -67,6 +67,6 @@ public enum HistoryComparison: Sendable, Hashable {
     case contained
     /// The database holds transactions that the committed log has not.
     case orphans([GTID])
-    /// The log was purged past the database's position.
+    /// Only a copy helps: the log was purged past the database's position, or its content is in doubt (``Doubt``).
     case purged(reason: String)
 }

@@ -39,6 +39,8 @@ public enum DatabaseEvent: Sendable, Hashable {
     case logDiverged(reason: String)
     /// All that it holds is in the committed log, although more of that is still to come.
     case foundInLog
+    /// No member has a database that could be copied, so this one counts as complete although it is in doubt.
+    case trusted
     /// Its data is to be replaced by a copy of another member's.
     case rebuild(reason: String)
     /// The server is to be ended in order and started again, as for another release of MariaDB.

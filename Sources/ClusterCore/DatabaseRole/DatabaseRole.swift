@@ -52,6 +52,7 @@ public struct DatabaseRole: Sendable, Hashable {
         case .deviated(let reason): deviated(reason, &effects)
         case .logDiverged(let reason): logDiverged(reason, &effects)
         case .foundInLog: if state == .recovering, underWay == nil { order(.inspect, &effects) }
+        case .trusted: trusted(&effects)
         case .rebuild(let reason): rebuild(reason, &effects)
         case .restart(let reason): restart(reason, &effects)
         case .stepDown(let target): stepDown(target, &effects)
@@ -83,6 +84,11 @@ public struct DatabaseRole: Sendable, Hashable {
                 if settled { enter(.promoting(.holding, term: term), .holdCommits, &effects) }
             }
         case .replica:
+            promoteIfLeader(&effects)
+        case .promoting(.applying, let term) where !leadership.isOwn(in: term):
+            // Nothing has changed yet. Starting the replica channel anew would wait for the statement that it is applying.
+            note(.promotionFailed, "leadership of term \(term) ended during the promotion", &effects)
+            (state, underWay) = (.replica, nil)
             promoteIfLeader(&effects)
         case .promoting(let step, let term):
             if !leadership.isOwn(in: term) {
@@ -288,6 +294,17 @@ public struct DatabaseRole: Sendable, Hashable {
             note(.rebuilding, reason, &effects)
             enter(.rebuilding(reason: reason), .rebuild, &effects)
         case .starting, .restarting, .adopted, .promoting, .primary, .draining, .fencing, .rebuilding, .stopped: break
+        }
+    }
+
+    private mutating func trusted(_ effects: inout DatabaseEffects) {
+        switch state {
+        case .needsProvision: compare(&effects)
+        // Not before its orphans are exported. (I6)
+        case .diverged: if underWay == nil { compare(&effects) }
+        case .down, .starting, .restarting, .recovering, .adopted, .replica, .promoting, .primary, .draining, .fencing,
+            .rebuilding, .stopped:
+            break
         }
     }
 

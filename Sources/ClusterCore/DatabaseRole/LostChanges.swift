@@ -57,10 +57,22 @@ public struct LostChanges: Sendable {
         /// Of ``LostChanges/filledTables``, those that exist.
         public var tables: Set<TableName>
 
-        public init(preparedBranches: Set<String>, tables: Set<TableName>) {
+        /// The server has completed these transactions. A replica records a position only after the statement has ended, and
+        /// the tables of accounts are synced by then.
+        public var completed: GTIDPosition
+
+        public init(preparedBranches: Set<String>, tables: Set<TableName>, completed: GTIDPosition = GTIDPosition()) {
             self.preparedBranches = preparedBranches
             self.tables = tables
+            self.completed = completed
         }
+    }
+
+    public struct Plan: Equatable, Sendable {
+        /// What makes the server equal to the log, in this order, provided that it has completed the uncertain transactions.
+        public var repairs: [Repair] = []
+        /// Transactions that can neither be looked for nor repeated.
+        public var uncertain: [GTID] = []
     }
 
     private var changes: [(gtid: GTID, change: LoggedChange)] = []
@@ -103,18 +115,21 @@ public struct LostChanges: Sendable {
         changes.compactMap { if case .tableFilled(let table) = $0.change { table } else { nil } }
     }
 
-    /// - Returns: what makes the server equal to the log, in this order; nil when only a copy does so for certain.
-    public func repairs(_ found: Found) -> [Repair]? {
+    public func plan(_ found: Found) -> Plan {
         var first: [String: GTID] = [:]
         for (gtid, change) in changes { if let branch = change.branch, first[branch] == nil { first[branch] = gtid } }
-        var repairs: [Repair] = []
+        var (repairs, uncertain) = ([Repair](), [GTID]())
+        // Earlier changes of accounts are on disk with such a statement, and repeating them could undo it.
+        var repeatsAccounts = true
         // What comes later in the log, since this goes backwards.
         var (tables, schemas, branches) = (Set<TableName>(), Set<String>(), Set<String>())
         var moved = Set<TableName>()
         for (gtid, change) in changes.reversed() {
             switch change {
-            case .account: repairs.append(.apply(gtid))
-            case .accountUncertain: return nil
+            case .account: if repeatsAccounts { repairs.append(.apply(gtid)) }
+            case .accountUncertain:
+                repeatsAccounts = false
+                if !found.completed.covers(gtid) { uncertain.append(gtid) }
             case .routine(let schema):
                 // It went with its schema, and must not come back in a new one of the same name.
                 if !schemas.contains(schema) { repairs.append(.apply(gtid)) }
@@ -127,9 +142,9 @@ public struct LostChanges: Sendable {
                 guard branches.insert(branch).inserted else { continue }
                 if !found.preparedBranches.contains(branch) {
                     repairs.append(.prepare(gtid))
-                } else if first[branch] != gtid {
+                } else if first[branch] != gtid, !found.completed.covers(gtid) {
                     // It may be the branch before, which had the same name and other rows.
-                    return nil
+                    uncertain.append(gtid)
                 }
             case .branchEnded(let branch, let commits):
                 guard branches.insert(branch).inserted else { continue }
@@ -146,7 +161,7 @@ public struct LostChanges: Sendable {
             case .schemaDropped(let schema): schemas.insert(schema)
             }
         }
-        return repairs.reversed()
+        return Plan(repairs: repairs.reversed(), uncertain: uncertain)
     }
 }
 

@@ -119,8 +119,7 @@ extension BridgeDriver {
         func read(from position: GTIDPosition) async throws {
             try await threads.runIfActive {
                 try? FileManager.default.removeItem(atPath: draft.directory)
-                try FileManager.default.createDirectory(
-                    atPath: draft.directory, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
+                try DurableFile.makeDirectory(draft.directory)
             }
             var source = settings.login.binlogSource(
                 host: endpoint.host, port: endpoint.port, serverID: settings.replicaServerID,
@@ -159,8 +158,7 @@ extension BridgeDriver {
             }
         }
         let folder = OrphanFolder(directory: OrphanFolder.newDirectory(in: parent))
-        try FileManager.default.moveItem(atPath: draft.directory, toPath: folder.directory)
-        try folder.syncParents()
+        try DurableFile.move(draft.directory, to: folder.directory)
         for other in superseded { try other.setState(.superseded) }
         return (folder, true)
     }
@@ -249,7 +247,7 @@ extension ManagedServer {
         let binlogs = folder.binlogs
         guard binlogs.isEmpty else { return try describe(binlogs, in: folder.directory) }
         for name in ["orphans.sql", "orphans.replay.sql"] {
-            try PrivateFile.write("", to: "\(folder.directory)/\(name)", mode: 0o600, replacing: false)
+            try DurableFile.write("", to: "\(folder.directory)/\(name)", mode: 0o600, replacing: false)
         }
     }
 }

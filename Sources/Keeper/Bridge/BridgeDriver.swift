@@ -300,6 +300,12 @@ extension BridgeDriver {
         return site.chosen?.address
     }
 
+    /// Of the node that this host's proxy uses.
+    package var resultSettings: ResultSettings? {
+        guard case .following(.running(let id)) = bridge.state else { return site.chosen?.observation?.resultSettings }
+        return site[id].observation?.resultSettings
+    }
+
     /// The node with the channel: it alone can say which of the other site's transactions it has.
     package var readableNode: PeerAddress? {
         guard case .following(.running(let id)) = bridge.state else { return nil }

@@ -128,7 +128,7 @@ package final class CopyDonor: Sendable {
 
     private func start(_ source: Source, log: String, output: Descriptor) throws -> pid_t {
         let target = source.workDirectory + "/copy-target"
-        try FileManager.default.createDirectory(atPath: target, withIntermediateDirectories: true)
+        try DurableFile.makeDirectory(target)
         let arguments = [
             "/usr/bin/nice", "-n", "\(Self.niceness)", source.program, "--defaults-file=" + source.optionFile,
             "--backup", "--stream=mbstream",

@@ -48,9 +48,8 @@ package struct CopyReceiver: Sendable {
     package func receive(
         from source: any ByteSource, progress: (UInt64) -> Void, received: () -> Void = {}
     ) throws {
-        if FileManager.default.fileExists(atPath: directory) { try FileManager.default.removeItem(atPath: directory) }
-        try FileManager.default.createDirectory(
-            atPath: directory, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
+        try DurableFile.remove(directory)
+        try DurableFile.makeDirectory(directory)
         unlink(log)
         let end = try unpack(CopyReader(source), progress)
         received()
@@ -94,7 +93,7 @@ package struct CopyReceiver: Sendable {
     }
 
     private func pass(_ reader: CopyReader, to input: Descriptor, _ progress: (UInt64) -> Void) throws -> CopyEnd {
-        let disk = BackgroundSync { try Self.sync(directory) }
+        let disk = BackgroundSync { try DurableFile.syncFileSystem(of: directory) }
         var bytes: UInt64 = 0
         var synced: UInt64 = 0
         while true {
@@ -142,18 +141,12 @@ package struct CopyReceiver: Sendable {
     /// The last step: with the mark, and everything before it on the disk, the copy is whole. The server that starts on it takes the
     /// position over.
     package static func mark(_ directory: String, at position: GTIDPosition?) throws {
-        try sync(directory)
-        let text = position?.description ?? ""
-        try text.write(toFile: "\(directory)/\(markName)", atomically: true, encoding: .utf8)
-        try sync(directory)
+        try DurableFile.syncFileSystem(of: directory)
+        try DurableFile.write(position?.description ?? "", to: "\(directory)/\(markName)")
     }
 
-    private static func sync(_ directory: String) throws {
-        let descriptor = open(directory, O_RDONLY | O_CLOEXEC)
-        guard descriptor >= 0 else { throw Descriptor.Failure(code: errno) }
-        defer { close(descriptor) }
-        guard wolfscale_sync_filesystem(descriptor) == 0 else { throw Descriptor.Failure(code: errno) }
-    }
+    /// Whether the directory holds a copy on which no server has run yet.
+    package static func isUnused(_ directory: String) -> Bool { mark(in: directory) != nil }
 
     /// What a data directory that was copied says of its position.
     enum Mark: Equatable, Sendable {
@@ -170,7 +163,7 @@ package struct CopyReceiver: Sendable {
     }
 
     /// The server has taken the position over.
-    package static func removeMark(in directory: String) { unlink("\(directory)/\(markName)") }
+    package static func removeMark(in directory: String) throws { try DurableFile.remove("\(directory)/\(markName)") }
 }
 
 /// Writes to the disk what has come in, while more comes in. Never twice at once, so that not much is under way.

@@ -1,4 +1,5 @@
 import Foundation
+import NodeRuntime
 import Probes
 
 /// The file in a data directory in which MariaDB notes the release whose `mariadb-upgrade` has seen to it last.
@@ -16,6 +17,6 @@ enum UpgradeMark {
     }
 
     static func write(_ version: ServerVersion, in directory: String) throws {
-        try "\(version)-MariaDB".write(toFile: "\(directory)/\(names[0])", atomically: true, encoding: .utf8)
+        try DurableFile.write("\(version)-MariaDB", to: "\(directory)/\(names[0])")
     }
 }

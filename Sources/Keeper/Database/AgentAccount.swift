@@ -19,12 +19,8 @@ package struct AgentAccount: Sendable {
         let random = (0..<24).map { _ in String(UInt8.random(in: 0...255), radix: 16) }.joined()
         // Upper case, lower case, a digit and a sign, for servers that check passwords.
         let account = AgentAccount(password: "Ws1-" + random)
-        try FileManager.default.createDirectory(
-            atPath: paths.run, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
-        guard
-            FileManager.default.createFile(
-                atPath: path, contents: Data(account.password.utf8), attributes: [.posixPermissions: 0o600])
-        else { throw KeeperError.cannotStart("cannot write \(path); check the owner of the folder") }
+        try DurableFile.makeDirectory(paths.run)
+        try DurableFile.write(account.password, to: path)
         return account
     }
 

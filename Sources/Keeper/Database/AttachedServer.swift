@@ -82,6 +82,10 @@ package struct AttachedServer: DatabaseServer {
                 + "--start-position='\(position)' BINLOG…")
     }
 
+    package var errorLog: ErrorLog? { nil }
+    package var schemaFiles: SchemaFiles? { nil }
+    package var dataDirectory: String? { nil }
+
     /// The files are not the agent's to look at, so nothing is known to be safe.
     package func holdsBinlog(file: String, endingWith end: [UInt8], at offset: UInt64) async -> Bool { false }
     package func binlogEnd() -> BinlogPlace? { nil }

@@ -60,7 +60,7 @@ package struct DataDirectoryInstaller {
         try ManagedServer.run(try ManagedServer.find("mariadb-tzinfo-to-sql"), [Self.zones], output: statements)
         var text = "USE mysql;\n"
         text += try String(contentsOfFile: statements, encoding: .utf8)
-        try text.write(toFile: statements, atomically: true, encoding: .utf8)
+        try DurableFile.write(text, to: statements)
         let input = open(statements, O_RDONLY | O_CLOEXEC)
         guard input >= 0 else { throw KeeperError.cannotStart("cannot read \(statements)") }
         defer { close(input) }

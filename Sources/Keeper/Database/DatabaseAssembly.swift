@@ -25,6 +25,7 @@ package struct DatabaseAssembly {
     ) throws -> DatabaseDriver {
         let server = try makeServer(number: context.identity.number)
         let login = server.administration
+        let blockSeconds = configuration.replication.maxApplyBlockSeconds
         let settings = DatabaseDriver.Settings(
             number: context.identity.number, relayPort: relayServer.localPort,
             relayCredentials: relayServer.credentials,
@@ -32,8 +33,10 @@ package struct DatabaseAssembly {
                 ?? .tcp(host: configuration.database.host, port: configuration.database.port),
             captureCredentials: Credentials(user: login.user, password: login.password ?? ""),
             fragmentBytesMax: configuration.wal.maxFragmentKB << 10,
-            orphanDirectory: configuration.node.dataDirectory + "/orphans",
-            unresponsiveAfter: .milliseconds(configuration.cluster.electionTimeoutMaxMs * 2))
+            paths: ServerPaths(dataDirectory: configuration.node.dataDirectory),
+            unresponsiveAfter: .milliseconds(configuration.cluster.electionTimeoutMaxMs * 2),
+            stallLimit: configuration.stallLimit,
+            applyBlockMax: blockSeconds > 0 ? .seconds(blockSeconds) : nil)
         return DatabaseDriver(
             server: server, consensus: context.consensus, capture: capture, threads: threads, settings: settings,
             records: DatabaseRecords(context.store, context.history, logger: logger),

@@ -143,16 +143,20 @@ package struct DatabaseControl: Sendable {
         }
     }
 
-    /// Whether something that is applied waits for a lock.
     func waitsForLock() async throws -> Bool {
-        try await runner.run { session throws(SQLError) in
-            try session.query(
-                """
-                SELECT EXISTS (SELECT 1 FROM information_schema.PROCESSLIST \
-                WHERE USER = 'system user' AND STATE LIKE 'Waiting for % lock') \
-                OR EXISTS (SELECT 1 FROM information_schema.INNODB_TRX WHERE trx_state = 'LOCK WAIT')
-                """
-            ).scalar == "1"
+        try await runner.run { session throws(SQLError) in try DatabaseProbe.applierWaitsForLock(session) }
+    }
+
+    /// ``RemoteTables``
+    func remoteTables() async throws -> Set<TableName> {
+        try await runner.run(deadline: .seconds(60)) { session throws(SQLError) in
+            let engines = "('FEDERATED', 'SPIDER')"
+            guard try session.query("SELECT 1 FROM information_schema.ENGINES WHERE ENGINE IN \(engines)").scalar != nil
+            else { return [] }
+            let rows = try session.query(
+                "SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES WHERE ENGINE IN \(engines)"
+            ).rows
+            return Set(rows.map { TableName(schema: $0[0] ?? "", name: $0[1] ?? "") })
         }
     }
 

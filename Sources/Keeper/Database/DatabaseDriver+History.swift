@@ -10,21 +10,26 @@ import ReplicatedLog
 /// Compares what the database holds with the log, before it may follow.
 extension DatabaseDriver {
     func inspect() async throws -> HistoryComparison {
+        if isTrusted { try await acceptAsComplete() }
         // Asked before: what comes behind it may be missing in the comparison.
         let end = await server.binlogEnd()
         let found = try await compareWithLog()
-        if case .orphans(let gtids) = found { return try await inspectOwnTransactions(gtids) ?? found }
+        if case .orphans(let gtids) = found {
+            inspectedDoubt = try await holdsWholeLog() ? .unconfirmedWrites : .unusable
+            return try await inspectOwnTransactions(gtids) ?? found
+        }
         guard case .contained = found else { return found }
+        if let binlogFailure { return needsCopy(.unconfirmedWrites, binlogFailure.reason) }
         if let skipped = try await skippedTransaction() {
-            return .purged(reason: "somebody made its replica channel skip transactions, \(skipped) first")
+            return needsCopy(.missingWrites, "somebody made its replica channel skip transactions, \(skipped) first")
         }
-        if let reason = try await recoverLostChanges() {
-            guard delegate?.isOnlyDatabase == true else { return .purged(reason: reason) }
-            logger.critical(
-                "this database counts as complete, because there is no other one to copy. Compare it with a backup: \(reason)"
-            )
-            mayLackChanges = false
+        if let trace = try await traceOfUnloggedDDL() {
+            return needsCopy(
+                .unconfirmedWrites,
+                "it was killed as the leader right after a DDL statement that MariaDB may not have logged (\(trace))")
         }
+        if let doubt = try await recoverLostChanges() { return doubt }
+        (records.flags, records.ddlCheckpoint) = ([], nil)
         comparedThrough = end.map { ($0, comparedState.position) }
         return found
     }
@@ -45,8 +50,9 @@ extension DatabaseDriver {
             return nil
         }
         if let skipped {
-            return .purged(
-                reason: "its applier skipped \(skipped), because a statement such as ANALYZE TABLE took that GTID")
+            return needsCopy(
+                .missingWrites,
+                "its applier skipped \(skipped), because a statement such as ANALYZE TABLE took that GTID")
         }
         if let position = try await control.forgetOwnTransactions(holding: compared, ifStill: held) {
             // The binary log was reset, so positions in the old one mean nothing.
@@ -66,9 +72,12 @@ extension DatabaseDriver {
         let committed = consensus.raft.committed
         let proven = records.proven
         if !seen.position.covers(proven) {
-            return try await historyLost(seen.position, proven)
+            return needsCopy(
+                .missingWrites,
+                "its binary log was reset or replaced: it held \(proven) and now ends at '\(seen.position)'. The agent cannot know which "
+                    + "transactions the database has")
         }
-        return try await threads.runIfActive {
+        let found: HistoryComparison = try await threads.runIfActive {
             var orphans: [GTID] = []
             for gtid in seen.binlogState.gtids + seen.slavePosition.gtids where try !log.contains(gtid) {
                 orphans.append(gtid)
@@ -88,20 +97,8 @@ extension DatabaseDriver {
             }
             return .contained
         }
-    }
-
-    /// Nobody knows what is in the database: its binary log began anew, or somebody replaced its files.
-    private func historyLost(_ position: GTIDPosition, _ proven: GTIDPosition) async throws -> HistoryComparison {
-        let reason =
-            "its binary log was reset or replaced: it held \(proven) and now ends at '\(position)'. The agent cannot know which "
-            + "transactions the database has"
-        guard delegate?.isOnlyDatabase == true else { return .purged(reason: reason) }
-        let end = try await self.position(through: consensus.raft.committed)
-        logger.critical(
-            "this database counts as complete, because there is no other one to copy. Compare it with a backup: \(reason)"
-        )
-        try await requireControl().setPosition(end)
-        return .contained
+        if case .purged(let reason) = found { return needsCopy(.unusable, reason) }
+        return found
     }
 
     /// An export that has failed rarely works a second later. The status says why, and what a person can do meanwhile.
@@ -170,8 +167,7 @@ extension DatabaseDriver {
 
     private func readOrphans(after common: GTIDPosition, to directory: String) async throws {
         try await threads.runIfActive {
-            try FileManager.default.createDirectory(
-                atPath: directory, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
+            try DurableFile.makeDirectory(directory)
         }
         var configuration = BinlogSource.Configuration(
             address: settings.captureAddress, credentials: settings.captureCredentials,
@@ -208,12 +204,12 @@ extension DatabaseDriver {
             metadata: ["path": "\(directory)"])
     }
 
-    /// Where the database's history and the log part, for each domain of the orphans: the last transaction before all of them that
-    /// both have. Empty when none is found near them: then the whole binlog is exported.
+    /// Where the database's history and the log part. In a domain with orphans, that is the last transaction before them that both
+    /// have, if one is found near them. Other domains count to their end, because the binary log of a copy lacks their beginning.
     nonisolated static func lastCommon(before orphans: [GTID], held: GTIDState, isLogged: (GTID) throws -> Bool)
         rethrows -> GTIDPosition
     {
-        var common = GTIDPosition()
+        var common = GTIDPosition(held.position.gtids.filter { last in !orphans.contains { $0.domain == last.domain } })
         let writers = held.gtids
         for orphan in orphans
         where !orphans.contains(where: { $0.domain == orphan.domain && $0.sequence < orphan.sequence }) {

@@ -59,6 +59,7 @@ extension DatabaseDriver {
             )
         }
         channelMark = nil
+        try await updateDDLCheckpoint(control.runner)
     }
 
     /// Whether the binary log ends before `target` only because a replica does not log what statements did to temporary tables, or

@@ -9,40 +9,52 @@ import ReplicatedLog
 
 /// Makes sure that a server which was killed has everything that its binary log names.
 ///
-/// It has had everything through ``DatabaseDriverDelegate/provenPosition`` for so long that no crash takes it away. Of what came later,
+/// It has had everything through ``DatabaseRecords/proven`` for so long that no crash takes it away. Of what came later,
 /// ``LostChanges`` knows what may be missing. The agent repeats that from its log, without a trace in the server's.
 extension DatabaseDriver {
+    /// - Parameter isTrusted: Repeats what can be repeated, although the result is uncertain.
     /// - Returns: why only a copy helps; nil when the server has everything.
-    func recoverLostChanges() async throws -> String? {
+    func recoverLostChanges(isTrusted: Bool = false) async throws -> HistoryComparison? {
         guard mayLackChanges else { return nil }
         let control = try requireControl()
         try await dropHalfFilledTables()
         let recent = try await transactionsInDoubt(through: control.observe().position)
         let strangers = try await control.preparedBranches().subtracting(recent.changes.branches)
         // `XA COMMIT … ONE PHASE` is logged like an ordinary transaction, and a killed server keeps its branch prepared.
-        if !strangers.isEmpty, try await !werePrepared(strangers) {
-            return "it was killed during XA transactions, and nobody can tell whether they were committed"
+        if !strangers.isEmpty, !isTrusted, try await !werePrepared(strangers) {
+            return needsCopy(
+                .missingWrites, "it was killed during XA transactions, and nobody can tell whether they were committed")
         }
         if !recent.changes.isEmpty {
             // An adopted server may still be applying the log.
             _ = try await control.stopApplying()
             let doubt = try await transactionsInDoubt(through: control.observe().position)
             let found = try await control.lookFor(doubt.changes)
-            guard let repairs = doubt.changes.repairs(found) else {
-                return
+            let plan = doubt.changes.plan(found)
+            guard plan.uncertain.isEmpty || isTrusted else {
+                // A leader confirms such a statement only after it is on disk there.
+                let isAuthor = plan.uncertain.allSatisfy { $0.server == settings.number.rawValue }
+                return needsCopy(
+                    isAuthor ? .unconfirmedWrites : .missingWrites,
                     "it was killed, and nobody can tell whether its last XA transactions and changes of accounts are in it"
+                )
             }
+            let repairs = plan.repairs
             records.halfFilledTables = doubt.changes.filledTables.filter { !found.tables.contains($0) }
+            await records.drain()
             let replay = LogReplay(
                 server: server.administration, log: consensus.log, places: doubt.places,
                 directory: settings.orphanDirectory + ".repeated")
             do { try await threads.runIfActive { try replay.run(repairs) } } catch let error as SQLError {
                 guard error.kind == .server else { throw error }
                 try await dropHalfFilledTables()
-                return
+                return needsCopy(
+                    .missingWrites,
                     "it was killed, and lacks changes that are in its binary log; repeating them failed: \(ServerMessage.withoutLiterals(error.message))"
+                )
             }
             records.halfFilledTables = []
+            await records.drain()
             if !repairs.isEmpty {
                 logger.notice(
                     "the database was stopped right after changes of accounts, routines or XA transactions, and may have lost them; the agent has repeated them",
@@ -58,6 +70,7 @@ extension DatabaseDriver {
         guard !tables.isEmpty else { return }
         try await requireControl().dropTables(tables)
         records.halfFilledTables = []
+        await records.drain()
     }
 
     /// Whether the log has prepared all of them, and ended none, before the transactions in doubt.
@@ -73,18 +86,18 @@ extension DatabaseDriver {
         }
     }
 
-    private struct Doubt {
+    private struct RecentChanges {
         var changes = LostChanges()
         /// Where the transactions begin.
         var places: [GTID: LSN] = [:]
     }
 
-    private func transactionsInDoubt(through held: GTIDPosition) async throws -> Doubt {
+    private func transactionsInDoubt(through held: GTIDPosition) async throws -> RecentChanges {
         let log = consensus.log
         let proven = records.proven
         let sequences = try await requireControl().sequences()
         return try await threads.runIfActive {
-            var doubt = Doubt()
+            var doubt = RecentChanges()
             try log.forEachTransaction(after: proven, through: held) { entry, lsn in
                 guard let gtid = entry.gtid, let change = LoggedChange(entry.body, sequences: sequences)
                 else { return }
@@ -126,7 +139,8 @@ extension DatabaseControl {
     /// What tells whether these changes are there.
     func lookFor(_ changes: LostChanges) async throws -> LostChanges.Found {
         let tables = Set(changes.filledTables)
-        var found = LostChanges.Found(preparedBranches: try await preparedBranches(), tables: [])
+        var found = LostChanges.Found(
+            preparedBranches: try await preparedBranches(), tables: [], completed: try await observe().slavePosition)
         found.tables = try await runner.run { session throws(SQLError) in
             var there: Set<TableName> = []
             for table in tables {

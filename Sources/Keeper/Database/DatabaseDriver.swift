@@ -18,6 +18,8 @@ package protocol DatabaseDriverDelegate: AnyObject {
     func databaseHandsOver(to target: NodeNumber?)
     func databaseReported(_ note: DatabaseNotice)
     func databaseHasForeignTables(_ tables: [ForeignTable])
+    /// The replica channel is about to start. The rows of these tables are on other servers.
+    func databaseHasRemoteTables(_ tables: Set<TableName>)
     /// It has lost the rows of a MEMORY table. Returns false if that is known.
     func databaseHasEmptied(_ table: TableName) -> Bool
     /// Where the cluster went on without this node, as the leader says.
@@ -56,6 +58,19 @@ package final class DatabaseDriver {
     var mayLackChanges = true
     /// Nil while the database does not follow, and where the agent cannot read the binary log.
     package var channelMark: ChannelMark?
+    /// What the last inspection found, if that was neither a history that the log contains nor a failure.
+    var inspectedDoubt = Doubt.unusable
+    /// Whether the next inspection accepts the database as complete.
+    var isTrusted = false
+    /// Whether a DDL statement was captured since the last ``DDLCheckpoint``.
+    var hasNewDDL = false
+    var binlogFailure: BinlogFailure?
+    let unlogged: UnloggedWrites
+    /// Replaced databases that may hold unlogged writes, as of the last start of the server.
+    package internal(set) var keptDatabases: [String] = []
+    package internal(set) var damages: DamageList
+    /// Damage that another member's database lacks.
+    package internal(set) var repairableDamage: Damage?
     var foundOrphans: [GTID] = []
     /// What the server held when it was last compared with the log.
     var comparedState = GTIDState()
@@ -93,9 +108,14 @@ package final class DatabaseDriver {
         var captureAddress: ServerAddress
         var captureCredentials: Credentials
         var fragmentBytesMax: Int
-        var orphanDirectory: String
+        var paths: ServerPaths
         /// How long a server may leave every probe unanswered before it counts as lost.
         var unresponsiveAfter: Duration
+        var stallLimit: Duration
+        /// How long clients' locks may keep the replica channel waiting; nil sets no limit.
+        var applyBlockMax: Duration?
+
+        var orphanDirectory: String { paths.dataDirectory + "/orphans" }
         var replicaServerID: UInt32 { CaptureServerID.of(number) }
     }
 
@@ -111,12 +131,21 @@ package final class DatabaseDriver {
         self.settings = settings
         self.records = records
         self.logger = logger
+        unlogged = UnloggedWrites(paths: settings.paths)
+        damages = DamageList(replacedFor: records.replacedForDamage)
+        if server.schemaFiles != nil {
+            capture.beforeDDL = { [weak self] in
+                self?.hasNewDDL = true
+                try await self?.syncSchemaFiles()
+            }
+        }
         capture.onEvent = { [weak self] event in self?.handle(event) }
     }
 
     /// Why only a copy helps: the server's files are damaged, or it stops again and again at the same transaction.
     package var damage: String? {
         startFailure ?? mixedHistory ?? (channelFailures.isLasting ? channelFailures.reason : nil)
+            ?? repairableDamage.map { "\($0.object) is damaged: \($0.reason)" }
     }
     /// The last transaction before the one at which the server stopped for good.
     package var stoppedAt: String? { channelFailures.isLasting ? channelFailures.position.description : nil }
@@ -133,7 +162,7 @@ package final class DatabaseDriver {
     package var state: ServingState {
         switch role.state {
         case .replica, .recovering:
-            channelFailures.isLasting || standsStill || mixedHistory != nil
+            channelFailures.isLasting || standsStill || mixedHistory != nil || repairableDamage != nil
                 ? .stalled : deviation == nil ? role.state.serving : .repairing
         case .primary: deviation == nil ? role.state.serving : .repairing
         default: role.state.serving
@@ -167,7 +196,11 @@ package final class DatabaseDriver {
 
     private func carryOut(_ effects: DatabaseEffects) {
         // The order first: what the others do upon the rest may bring a newer one.
-        if let order = effects.order { begin(order) }
+        if let order = effects.order {
+            begin(order)
+        } else if role.finishedOrderID != nil, role.state == .replica {
+            work?.cancel()
+        }
         for note in effects.notes { delegate?.databaseReported(note) }
         if let able = effects.mayLead { delegate?.databaseMayLead(able) }
         if let reason = effects.resign { delegate?.databaseResigns(reason) }
@@ -250,12 +283,14 @@ package final class DatabaseDriver {
             comparedThrough = await server.binlogEnd().map { ($0, position) }
             try await requireControl().releaseCommits()
             capture.detach()
+            records.ddlCheckpoint = nil
             reportStoppedChannels()
         case .rebuild:
             comparedThrough = nil
             try await delegate?.replaceDatabase(server) { try await self.endServer() }
             // Not before: until then, only the mark tells that transactions are missing.
             channelMark = nil
+            try await forgetOldFiles()
         case .pause: try await Task.sleep(for: .seconds(1))
         }
         return .done
@@ -271,11 +306,13 @@ package final class DatabaseDriver {
     private func start() async throws -> StartOutcome {
         isStarting = true
         defer { isStarting = false }
+        try await readErrorLog()
+        try await persistBinlogFailure()
         let started: StartedServer
         do {
             started = try await server.start()
         } catch KeeperError.refusesReplicaRole(let reason) {
-            (foundOrphans, hasExported, exportFailures) = ([], false, nil)
+            (foundOrphans, hasExported, exportFailures, inspectedDoubt) = ([], false, nil, .unusable)
             return .refused(reason: reason)
         } catch KeeperError.damaged(let reason) {
             startFailure = reason
@@ -285,7 +322,14 @@ package final class DatabaseDriver {
         running = started.process
         // One that replaces a lost database is filled by a copy: the log may tell of plugins and files that are gone. The only database
         // of a cluster has nothing but the log.
-        if started.isNew, delegate?.isOnlyDatabase == true { records.replaced(holding: GTIDPosition()) }
+        if started.isNew {
+            if delegate?.isOnlyDatabase == true {
+                await records.replaced(holding: GTIDPosition())
+            } else {
+                records.flags.insert(.isBlank)
+            }
+        }
+        if !started.adopted { try await checkFiles() }
         let runner = SQLRunner(server.administration, name: "administration")
         let control = DatabaseControl(runner: runner, logger: logger)
         self.control = control
@@ -295,9 +339,7 @@ package final class DatabaseDriver {
             if !Task.isCancelled { self?.lost("the server's process ended; see mariadbd.err") }
         }
         monitor?.stop()
-        monitor = DatabaseMonitor(
-            runner: SQLRunner(server.administration, deadline: .seconds(2), name: "monitor"), driver: self,
-            unresponsiveAfter: settings.unresponsiveAfter)
+        monitor = DatabaseMonitor(driver: self)
         monitor?.start()
         mayLackChanges = true
         guard started.adopted else {
@@ -367,6 +409,8 @@ package final class DatabaseDriver {
         try await running?.fence()
         removeBarrier()
         running = nil
+        // The next start tries again, and does not proceed without it.
+        try? await persistBinlogFailure()
     }
 
     /// As ``stopServer()``, to start it again.

@@ -12,7 +12,9 @@ import ReplicatedLog
 package final class DatabaseMonitor {
     private let runner: SQLRunner
     private weak var driver: DatabaseDriver?
-    private let unresponsiveAfter: Duration
+    /// Only asks whether the server answers at all. A poll may wait for a long time, for example behind STOP SLAVE.
+    private let ping: SQLRunner
+    private let settings: DatabaseDriver.Settings
     private var task: Task<Void, Never>?
     private var unacknowledged: UInt64?
     /// Of a replica: its own transactions, and the first of them that the log has not.
@@ -24,8 +26,14 @@ package final class DatabaseMonitor {
     private(set) var applied: LSN = .zero
     /// Since when a replica has applied nothing although the log has more.
     private(set) var standsStillSince: ContinuousClock.Instant?
-    /// Whether a client of a replica keeps it from applying the log.
-    package private(set) var waitsForLock = false
+    /// Since when a client's lock has kept a replica from applying the log.
+    private var blockedSince: ContinuousClock.Instant?
+    private var commits: CommitWatch
+    package private(set) var resultSettings: ResultSettings?
+    /// The files of DDL statements through here are on disk.
+    private var synced = GTIDPosition()
+    private var syncing: Task<Void, Never>?
+    private let fileWatch: SchemaFileWatch?
     package private(set) var foreignTables: [ForeignTable] = []
     /// Of a primary: how long a lock on the whole server has kept clients from writing, in seconds.
     package private(set) var lockedSeconds = 0
@@ -49,21 +57,31 @@ package final class DatabaseMonitor {
     /// Whether the last ``Upkeep`` came to its end. If not, it may have waited behind a commit.
     private var upkeepWorks = true
 
-    init(runner: SQLRunner, driver: DatabaseDriver, unresponsiveAfter: Duration) {
-        self.runner = runner
+    init(driver: DatabaseDriver) {
+        runner = SQLRunner(driver.server.administration, deadline: .seconds(2), name: "monitor")
+        ping = SQLRunner(driver.server.administration, deadline: .seconds(2), name: "ping")
         self.driver = driver
-        self.unresponsiveAfter = unresponsiveAfter
+        settings = driver.settings
+        commits = CommitWatch(limit: settings.stallLimit)
+        fileWatch = driver.server.schemaFiles.map(SchemaFileWatch.init)
     }
+
+    package var waitsForLock: Bool { blockedSince != nil }
+
+    /// Whether that lock has lasted longer than those of ordinary reads and backups.
+    package var isBlockedForLong: Bool { blockedSince.map { ContinuousClock.now - $0 > settings.stallLimit } ?? false }
+
+    package var commitsAreStalled: Bool { driver?.serverRole == .primary && commits.isStalled }
 
     func start() {
         task = Task { [weak self] in
             var answered = ContinuousClock.now
-            var round = 0
+            var (round, blockedPolls) = (0, 0)
             while !Task.isCancelled {
                 guard let self else { return }
                 do {
                     try await self.look(atTables: round % 60 == 0, atLocks: round % 10 == 0)
-                    answered = ContinuousClock.now
+                    (answered, blockedPolls) = (.now, 0)
                 } catch  where Task.isCancelled {
                     return
                 } catch let error where !Self.isSilence(error) {
@@ -71,15 +89,34 @@ package final class DatabaseMonitor {
                     let complaint = "cannot look at the database, which does answer: \(error)"
                     if self.complaints.insert(complaint).inserted { self.driver?.logger.warning("\(complaint)") }
                 } catch {
-                    if ContinuousClock.now - answered > self.unresponsiveAfter {
-                        self.driver?.lost("it has not answered for \(self.unresponsiveAfter): \(error)")
+                    let answers = await self.answersPing()
+                    if Task.isCancelled { return }
+                    if answers {
+                        answered = .now
+                    } else if ContinuousClock.now - answered > self.settings.unresponsiveAfter {
+                        self.driver?.lost("it has not answered for \(self.settings.unresponsiveAfter): \(error)")
                         return
                     }
-                    self.runner.abandon()
+                    // Each abandoned poll leaves a thread waiting in the server.
+                    blockedPolls += 1
+                    if !answers || blockedPolls % Self.blockedPollsMax == 0 { self.runner.abandon() }
                 }
                 round += 1
-                do { try await Task.sleep(for: .milliseconds(500)) } catch { return }
+                do { try await Task.sleep(for: DiskWatch.interval) } catch { return }
             }
+        }
+    }
+
+    private static let blockedPollsMax = 20
+
+    private func answersPing() async -> Bool {
+        do {
+            let isOpen = try await ping.run { session throws(SQLError) in try DatabaseProbe.isBinlogOpen(session) }
+            if !isOpen { driver?.binlogClosed() }
+            return true
+        } catch {
+            ping.abandon()
+            return !Self.isSilence(error)
         }
     }
 
@@ -96,10 +133,18 @@ package final class DatabaseMonitor {
 
     func stop() {
         task?.cancel()
+        syncing?.cancel()
+        fileWatch?.stop()
         runner.close()
+        ping.close()
     }
 
     private func look(atTables: Bool, atLocks: Bool) async throws {
+        let (isOpen, resultSettings) = try await runner.run { session throws(SQLError) in
+            (try DatabaseProbe.isBinlogOpen(session), try ResultSettings.read(session))
+        }
+        guard isOpen else { return driver?.binlogClosed() ?? () }
+        self.resultSettings = resultSettings
         let (role, captured, known) = (driver?.serverRole, driver?.capture.capturedPosition ?? GTIDPosition(), names)
         let (server, order) = (driver?.server, driver?.role.finishedOrderID)
         let wanted = role == .primary ? [] : leadersPlugins.filter { !refusedPlugins.contains($0) }
@@ -153,8 +198,12 @@ package final class DatabaseMonitor {
             standsStillSince = .now
         }
         let isStill = role == .replica && applied < committed && seen.position == observation?.position
-        waitsForLock = isStill ? try await driver.requireControl().waitsForLock() : false
         observation = seen
+        syncSchemaFiles(through: seen.position, driver)
+        try await driver.readErrorLog()
+        try await checkApplier(isStill: isStill, driver)
+        try await checkCommits(seen, role, driver)
+        if role == .primary { try await driver.updateDDLCheckpoint(runner) }
         driver.applied(seen.slavePosition)
         try await findStray(seen, role, driver)
         // A local write may have made the applier skip a transaction, and the inspection looks for it after the mark.
@@ -181,6 +230,51 @@ package final class DatabaseMonitor {
                 waitsInVain: waitsInVain(seen, driver), stray: own.stray,
                 channelWasStarted: driver.channelWasStarted(seen)),
             role)
+    }
+
+    /// - Parameter isStill: Whether it has applied nothing since the last poll, although the log has more.
+    private func checkApplier(isStill: Bool, _ driver: DatabaseDriver) async throws {
+        guard isStill,
+            try await runner.run({ session throws(SQLError) in try DatabaseProbe.applierWaitsForLock(session) })
+        else { return blockedSince = nil }
+        let waited = ContinuousClock.now - (blockedSince ?? .now)
+        blockedSince = blockedSince ?? .now
+        guard let limit = settings.applyBlockMax, waited >= limit, !driver.isPaused else { return }
+        let sessions = try await runner.run { session throws(SQLError) in
+            try ApplierBlock.disconnectBlockers(waited: waited, limit: limit, session)
+        }
+        guard !sessions.isEmpty else { return }
+        driver.logger.warning(
+            "disconnected clients whose locks kept this follower from applying the log (replication.max_apply_block_seconds)",
+            metadata: ["sessions": "\(sessions.prefix(10).joined(separator: ", "))"])
+    }
+
+    private func checkCommits(_ seen: DatabaseObservation, _ role: DatabaseRules.ServerRole?, _ driver: DatabaseDriver)
+        async throws
+    {
+        // While one commit waits for its quorum, the next ones wait for it.
+        let mayStall =
+            role == .primary && seen.semiSync.waitingSessions == 0 && driver.capture.arrivals == commits.arrivals
+        let sample =
+            mayStall ? try await runner.run { session throws(SQLError) in try CommitWatch.Sample.read(session) } : nil
+        commits.check(sample, arrivals: driver.capture.arrivals)
+    }
+
+    /// Runs beside the polls, which must go on while a disk hangs. It pauses for longer where there are many schemas to check.
+    private func syncSchemaFiles(through position: GTIDPosition, _ driver: DatabaseDriver) {
+        guard syncing == nil, position != synced else { return }
+        syncing = Task {
+            defer { syncing = nil }
+            let start = ContinuousClock.now
+            do {
+                try await driver.syncSchemaFiles()
+                synced = position
+            } catch {
+                let complaint = "cannot sync the files of the database's schemas: \(error)"
+                if !Task.isCancelled, complaints.insert(complaint).inserted { driver.logger.warning("\(complaint)") }
+            }
+            try? await Task.sleep(for: min((ContinuousClock.now - start) * 100, .seconds(2)))
+        }
     }
 
     /// Somebody may have switched one off since the last look.
@@ -263,40 +357,6 @@ package final class DatabaseMonitor {
             var last = LSN.zero
             for gtid in position.gtids { last = max(last, try log.locate(gtid) ?? .zero) }
             return last
-        }
-    }
-}
-
-/// What a server needs besides the settings of its role: the agent's account, and the leader's plugins. A failure here says nothing about whether
-/// the server lives.
-private struct Upkeep {
-    var plugins: [String] = []
-    var refused: [String] = []
-    var disabledEvents: [String]?
-    var complaints: [String] = []
-    var isComplete = false
-
-    init(_ server: (any DatabaseServer)?, loading wanted: [String], _ session: SQLSession) {
-        do throws(SQLError) {
-            // Somebody may have locked one of these tables. That is no reason to take the server for dead.
-            try session.query("SET SESSION lock_wait_timeout = 1")
-            try server?.keepAccount(session)
-            plugins = try DatabaseProbe.plugins(session)
-            disabledEvents = try DatabaseControl.disabledEvents(session)
-            isComplete = true
-        } catch {
-            complaints.append("cannot look after the agent's account and the plugins: \(error)")
-            return
-        }
-        for library in wanted where !plugins.contains(library) {
-            do throws(SQLError) { try DatabaseProbe.install(library, session) } catch {
-                // Somebody has locked the table of plugins for a moment.
-                if error.errno == 1205 { continue }
-                refused.append(library)
-                complaints.append(
-                    "cannot load the plugin \(library), which the leader has: \(error.message). Install its package on this host"
-                )
-            }
         }
     }
 }

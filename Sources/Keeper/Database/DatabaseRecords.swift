@@ -1,11 +1,12 @@
 import ClusterCore
+import Foundation
 import Logging
 import NodeRuntime
 
 /// What the agent must still know of its database after a restart.
 @NodeLoop
 package final class DatabaseRecords {
-    private let store: StateStore
+
     private let history: History
     private let logger: Logger
     private var applied = AppliedPosition()
@@ -18,12 +19,33 @@ package final class DatabaseRecords {
         didSet { save(halfFilledTables.isEmpty ? nil : halfFilledTables, as: Self.halfFilledKey) }
     }
 
+    package enum Flag: String, Codable, Sendable {
+        /// The database was installed empty, and has not followed the log yet.
+        case isBlank
+        /// The log was cut because the cluster went on without this node, and the database may still hold those writes.
+        case hasAbandonedWrites
+    }
+
+    /// Cleared when the database is found to match the log, or is replaced.
+    package var flags: Set<Flag> = [] { didSet { if flags != oldValue { save(flags, as: Self.flagsKey) } } }
+
+    /// Nil unless the database has been a leader's since it was last compared with the log.
+    var ddlCheckpoint: DDLCheckpoint? {
+        didSet { if ddlCheckpoint != nil || oldValue != nil { save(ddlCheckpoint, as: Self.checkpointKey) } }
+    }
+
+    /// ``DamageList/replacedFor``
+    var replacedForDamage: [String: Date] = [:] { didSet { save(replacedForDamage, as: Self.damageKey) } }
+
+    private static let checkpointKey = "ddl_checkpoint"
+    private static let flagsKey = "database_flags"
+    private static let damageKey = "replaced_for_damage"
     private nonisolated static let markKey = "channel_mark"
     private nonisolated static let eventsKey = "disabled_events"
     private static let halfFilledKey = "half_filled_tables"
 
     init(_ store: StateStore, _ history: History, logger: Logger) {
-        self.store = store
+
         self.history = history
         self.logger = logger
         applied = read("cannot read how far the database had come") { try store.loadApplied() } ?? AppliedPosition()
@@ -38,6 +60,12 @@ package final class DatabaseRecords {
         halfFilledTables =
             read("cannot read which tables were being filled") { try store.load([TableName].self, Self.halfFilledKey) }
             ?? []
+        ddlCheckpoint = read("cannot read the last DDL checkpoint") {
+            try store.load(DDLCheckpoint.self, Self.checkpointKey)
+        }
+        flags = read("cannot read the flags of the database") { try store.load(Set<Flag>.self, Self.flagsKey) } ?? []
+        replacedForDamage =
+            read("cannot read which damage was repaired") { try store.load([String: Date].self, Self.damageKey) } ?? [:]
     }
 
     /// What the database held some time ago, and can't have lost since by a crash.
@@ -57,16 +85,21 @@ package final class DatabaseRecords {
     /// It is empty, or holds a copy: what was proven of the one before means nothing.
     ///
     /// - Parameter position: what a copy holds at least.
-    func replaced(holding position: GTIDPosition) {
-        history.flush()
+    func replaced(holding position: GTIDPosition) async {
         applied = AppliedPosition(position: position)
-        do { try store.save(applied) } catch { history.warnOfDisk(error) }
-        halfFilledTables = []
+        history.later { [applied] in try $0.save(applied) }
+        (halfFilledTables, flags, ddlCheckpoint) = ([], [], nil)
+        await drain()
     }
+
+    /// Returns when all changes are on disk.
+    func drain() async { await history.drain() }
 
     /// The leader's word; this node may lead next.
     package func remember(disabledEvents events: [String]) {
-        if events != disabledEvents, save(events, as: Self.eventsKey) { disabledEvents = events }
+        guard events != disabledEvents else { return }
+        disabledEvents = events
+        save(events, as: Self.eventsKey)
     }
 
     /// For a new cluster whose data is older than it: its first leader enables all other events.
@@ -74,13 +107,8 @@ package final class DatabaseRecords {
         try store.save(disabledEvents, as: eventsKey)
     }
 
-    @discardableResult
-    private func save(_ value: (some Encodable)?, as key: String) -> Bool {
-        do { try store.save(value, as: key) } catch {
-            history.warnOfDisk(error)
-            return false
-        }
-        return true
+    private func save(_ value: (some Encodable & Sendable)?, as key: String) {
+        history.later { try $0.save(value, as: key) }
     }
 
     private func read<Value>(_ warning: Logger.Message, _ load: () throws -> Value?) -> Value? {

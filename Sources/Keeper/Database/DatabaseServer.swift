@@ -7,6 +7,11 @@ import NIOPosix
 package protocol DatabaseServer: Sendable {
     /// How the agent logs in for administration.
     var administration: SQLConfiguration { get }
+
+    /// Nil where the agent has no access to the server's files.
+    var errorLog: ErrorLog? { get }
+    var schemaFiles: SchemaFiles? { get }
+    var dataDirectory: String? { get }
     /// Adopts the server when it runs and starts it when not; returns when it answers.
     func start() async throws -> StartedServer
     /// Writes what the server's binlog holds after `position` into `directory`, as binlog and as readable SQL.

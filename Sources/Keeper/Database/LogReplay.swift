@@ -58,8 +58,8 @@ struct LogReplay: Sendable {
 
     /// Writes the transactions as a binary log file.
     private func write(_ parts: [Part], to path: String) throws {
-        guard FileManager.default.createFile(atPath: path, contents: nil, attributes: [.posixPermissions: 0o600]),
-            let file = FileHandle(forWritingAtPath: path)
+        try DurableFile.write("", to: path)
+        guard let file = FileHandle(forWritingAtPath: path)
         else { throw KeeperError.commandFailed("cannot write \(path)") }
         try file.write(contentsOf: Array(buffer: BinlogFile.bytes(of: [])))
         for part in parts {
@@ -90,8 +90,7 @@ struct LogReplay: Sendable {
     private func apply(_ parts: [Part]) throws {
         if parts.isEmpty { return }
         let files = FileManager.default
-        try files.createDirectory(
-            atPath: directory, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
+        try DurableFile.makeDirectory(directory)
         defer { try? files.removeItem(atPath: directory) }
         let (binlog, text) = (directory + "/binlog.000001", directory + "/statements.sql")
         try write(parts, to: binlog)

@@ -18,10 +18,7 @@ extension ManagedServer {
             socket=\(paths.socket)
             datadir=\(paths.data)
             """
-        guard
-            FileManager.default.createFile(
-                atPath: paths.backupOptionFile, contents: Data(options.utf8), attributes: [.posixPermissions: 0o600])
-        else { throw KeeperError.commandFailed("cannot write \(paths.backupOptionFile)") }
+        try DurableFile.write(options, to: paths.backupOptionFile)
         return CopyDonor.Source(
             program: try Self.findForCopies("mariadb-backup"), optionFile: paths.backupOptionFile,
             dataDirectory: paths.data, workDirectory: paths.run, version: try version(), isPrimary: isPrimary)
@@ -70,9 +67,7 @@ extension ManagedServer {
 
     /// Half of a copy that was interrupted, and what an earlier one has replaced.
     func removeLeftovers() throws {
-        for path in [paths.copy, paths.replaced] where FileManager.default.fileExists(atPath: path) {
-            try FileManager.default.removeItem(atPath: path)
-        }
+        for path in [paths.copy, paths.replaced] { try DurableFile.remove(path) }
     }
 
     package func makeRoom(for copy: CopyBeginning) throws {
@@ -80,29 +75,36 @@ extension ManagedServer {
         logger.warning(
             "there is no room for the old database beside the copy, so the old database is removed first",
             metadata: ["path": "\(paths.files)"])
-        try FileManager.default.removeItem(atPath: paths.files)
+        try DurableFile.move(paths.files, to: paths.replaced)
+        try DurableFile.remove(paths.replaced)
     }
 
     private func room(for copy: CopyBeginning) throws -> CopyDiskSpace {
         try CopyDiskSpace.find(
             dataBytes: copy.dataBytes, freeBytes: try DiskSpace(of: folderOfFiles).availableBytes,
-            oldBytes: DirectorySize.bytes(of: paths.files), in: folderOfFiles)
+            oldBytes: UnloggedWrites(paths: paths).areSuspected ? 0 : DirectorySize.bytes(of: paths.files),
+            in: folderOfFiles)
     }
 
     /// Puts a whole copy in the place of the data. The server must be stopped. Done again at the next start if it is interrupted.
     package func finishReplacing() throws {
         guard CopyReceiver.mark(in: paths.copy) != nil else { return }
-        let files = FileManager.default
-        if files.fileExists(atPath: paths.files) {
-            if files.fileExists(atPath: paths.replaced) { try files.removeItem(atPath: paths.replaced) }
-            try files.moveItem(atPath: paths.files, toPath: paths.replaced)
+        let unlogged = UnloggedWrites(paths: paths)
+        if FileManager.default.fileExists(atPath: paths.files) {
+            try DurableFile.remove(paths.replaced)
+            if unlogged.areSuspected {
+                try unlogged.keepDatabase()
+            } else {
+                try DurableFile.move(paths.files, to: paths.replaced)
+            }
         }
-        try files.moveItem(atPath: paths.copy, toPath: paths.files)
+        try unlogged.clear()
+        try DurableFile.move(paths.copy, to: paths.files)
     }
 
     package func removeReplaced() throws {
         guard FileManager.default.fileExists(atPath: paths.replaced) else { return }
-        try FileManager.default.removeItem(atPath: paths.replaced)
+        try DurableFile.remove(paths.replaced)
         logger.notice("removed the database that the copy has replaced", metadata: ["path": "\(paths.replaced)"])
     }
 
@@ -127,7 +129,7 @@ extension ManagedServer {
             try session.query("RESET MASTER")
             try session.query("SET GLOBAL gtid_binlog_state = '\(position)'")
             try session.query("SET GLOBAL gtid_slave_pos = '\(position)'")
-            CopyReceiver.removeMark(in: directory)
+            try CopyReceiver.removeMark(in: directory)
         }
     }
 }

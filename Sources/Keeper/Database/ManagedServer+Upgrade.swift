@@ -42,8 +42,11 @@ extension ManagedServer {
             _ = try await BlockingThread.run("upgrade") {
                 try Self.run(program, ["--defaults-file=" + login, "--silent"])
             }
-            if UpgradeMark.read(in: paths.data)?.series != running.series {
-                try UpgradeMark.write(running, in: paths.data)
+            try await BlockingThread.run("upgrade") {
+                try DurableFile.syncFileSystem(of: paths.data)
+                if UpgradeMark.read(in: paths.data)?.series != running.series {
+                    try UpgradeMark.write(running, in: paths.data)
+                }
             }
             logger.notice("the system tables are those of MariaDB \(running.series)")
         } catch {
@@ -66,9 +69,6 @@ extension ManagedServer {
 
     private func writeLogin() throws {
         let text = "[client]\nuser=\(AgentAccount.name)\npassword=\(account.password)\nsocket=\(paths.socket)\n"
-        guard
-            FileManager.default.createFile(
-                atPath: paths.upgradeOptionFile, contents: Data(text.utf8), attributes: [.posixPermissions: 0o600])
-        else { throw KeeperError.commandFailed("cannot write \(paths.upgradeOptionFile)") }
+        try DurableFile.write(text, to: paths.upgradeOptionFile)
     }
 }

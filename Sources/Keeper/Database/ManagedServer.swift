@@ -19,7 +19,22 @@ package struct ManagedServer: DatabaseServer {
     /// Threads for blocking work.
     let threads: NIOThreadPool
 
+    package let errorLog: ErrorLog?
+    package let schemaFiles: SchemaFiles?
+
+    init(options: ServerOptions, account: AgentAccount, application: String, logger: Logger, threads: NIOThreadPool) {
+        self.options = options
+        self.account = account
+        self.application = application
+        self.logger = logger
+        self.threads = threads
+        errorLog = ErrorLog(path: options.paths.errorLog)
+        schemaFiles = SchemaFiles(in: options.paths.data)
+    }
+
     var paths: ServerPaths { options.paths }
+
+    package var dataDirectory: String? { paths.data }
 
     package var administration: SQLConfiguration {
         SQLConfiguration(
@@ -53,7 +68,7 @@ package struct ManagedServer: DatabaseServer {
 
     package func start() async throws -> StartedServer { try await start(hasRolledBack: false) }
 
-    private func start(hasRolledBack: Bool) async throws -> StartedServer {
+    private func start(hasRolledBack: Bool, arguments: [String] = []) async throws -> StartedServer {
         if let running = ServerProcess.adopt(pidFile: paths.pidFile, marker: paths.marker) {
             try await makeAccountIfMissing()
             if await isUp(running, silentMax: .seconds(5)) {
@@ -67,7 +82,8 @@ package struct ManagedServer: DatabaseServer {
         }
         let isNew = try await threads.runIfActive { try prepare() }
         let logStart = errorLogSize()
-        let process = try ServerProcess.spawn([try Self.find("mariadbd"), paths.marker], log: paths.errorLog)
+        let process = try ServerProcess.spawn(
+            [try Self.find("mariadbd"), paths.marker] + arguments, log: paths.errorLog)
         if await isUp(process, silentMax: .seconds(120)) {
             do { try await takeOverPositionOfCopy() } catch {
                 await process.stop()
@@ -80,19 +96,23 @@ package struct ManagedServer: DatabaseServer {
             await process.fence()
             throw KeeperError.unresponsive("mariadbd accepted connections, but did not answer; see \(paths.errorLog)")
         }
-        let messages = errorLog(from: logStart)
+        let messages = readErrorLog(from: logStart)
         if !hasRolledBack, messages.contains(Self.preparedMessage), CopyReceiver.mark(in: paths.data) != nil {
             try await rollBackPrepared()
             return try await start(hasRolledBack: true)
         }
-        throw Self.explain(messages, paths: paths, port: options.port)
+        let failure = Self.explain(messages, paths: paths, port: options.port)
+        guard case .refusesReplicaRole = failure, arguments.isEmpty else { throw failure }
+        // After a power cut, every member may be in this state. The server stays read-only, and what it commits now is
+        // compared with the log like everything else.
+        logger.notice("the end of the binary log cannot be undone, so the server recovers with all of it")
+        return try await start(hasRolledBack: hasRolledBack, arguments: ["--init-rpl-role=MASTER"])
     }
 
     package func exportOrphans(after position: String, to directory: String) async throws {
         let files = try BinlogPlace.files(in: paths.data)
         guard !files.isEmpty else { throw KeeperError.commandFailed("there is no binlog in \(paths.data)") }
-        try FileManager.default.createDirectory(
-            atPath: directory, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
+        try DurableFile.makeDirectory(directory)
         let binlogs = files.map { paths.data + "/" + $0 }
         try await threads.runIfActive { [logger] in
             do {
@@ -108,11 +128,7 @@ package struct ManagedServer: DatabaseServer {
                     "unconfirmed writes cannot be written as text. The last binary logs are saved in \(directory): read them with mariadb-binlog, or by a server with the same keys if they are encrypted",
                     metadata: ["error": "\(error)"])
             }
-            for file in files.suffix(2) {
-                let copy = directory + "/" + file
-                if FileManager.default.fileExists(atPath: copy) { try FileManager.default.removeItem(atPath: copy) }
-                try FileManager.default.copyItem(atPath: paths.data + "/" + file, toPath: copy)
-            }
+            for file in files.suffix(2) { try DurableFile.copy("\(paths.data)/\(file)", to: "\(directory)/\(file)") }
         }
     }
 
@@ -165,10 +181,9 @@ package struct ManagedServer: DatabaseServer {
     private func prepare() throws -> Bool {
         let files = FileManager.default
         for directory in [paths.run, paths.temporary] {
-            try files.createDirectory(
-                atPath: directory, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
+            try DurableFile.makeDirectory(directory)
         }
-        try options.render().write(toFile: paths.optionFile, atomically: true, encoding: .utf8)
+        try DurableFile.write(options.render(), to: paths.optionFile)
         try writeInitFile()
         try finishReplacing()
         try requireReadableFiles()
@@ -182,10 +197,7 @@ package struct ManagedServer: DatabaseServer {
         let own = [AgentAccount.removingSuperuser(named: application), options.binlogExpiry].compactMap { $0 }
         let statements = account.statements + own
         let text = statements.map { $0 + ";\n" }.joined()
-        guard
-            FileManager.default.createFile(
-                atPath: paths.initFile, contents: Data(text.utf8), attributes: [.posixPermissions: 0o600])
-        else { throw KeeperError.cannotStart("cannot write \(paths.initFile); check the owner of the folder") }
+        try DurableFile.write(text, to: paths.initFile)
     }
 
     /// A server that an earlier release started has no account of the agent's yet.
@@ -214,8 +226,7 @@ package struct ManagedServer: DatabaseServer {
     /// Installed beside its place and then moved there, so that a half-made directory is never taken for a whole one.
     private func install() throws {
         let unfinished = paths.files + ".installing"
-        let files = FileManager.default
-        if files.fileExists(atPath: unfinished) { try files.removeItem(atPath: unfinished) }
+        try DurableFile.remove(unfinished)
         logger.info("installing the database", metadata: ["path": "\(paths.data)"])
         try DataDirectoryInstaller(
             directory: unfinished, temporary: paths.temporary, log: paths.errorLog, options: options
@@ -224,8 +235,9 @@ package struct ManagedServer: DatabaseServer {
         if UpgradeMark.read(in: unfinished) == nil, let version = ServerVersion(programOutput: try version()) {
             try UpgradeMark.write(version, in: unfinished)
         }
-        if files.fileExists(atPath: paths.files) { try files.removeItem(atPath: paths.files) }
-        try files.moveItem(atPath: unfinished, toPath: paths.files)
+        try DurableFile.remove(paths.files)
+        // `mariadb-install-db` leaves the system tables unsynced.
+        try DurableFile.publish(unfinished, as: paths.files)
     }
 
     private func checkPort() throws {
@@ -285,7 +297,7 @@ package struct ManagedServer: DatabaseServer {
         return stat(paths.errorLog, &status) == 0 ? UInt64(status.st_size) : 0
     }
 
-    private func errorLog(from offset: UInt64) -> String {
+    private func readErrorLog(from offset: UInt64) -> String {
         guard let file = FileHandle(forReadingAtPath: paths.errorLog) else { return "" }
         do {
             defer { file.closeFile() }
@@ -309,6 +321,15 @@ package struct ManagedServer: DatabaseServer {
         "Operating system error number 13 ", "Permission denied", "unknown variable", "unknown option",
     ]
 
+    /// What a server says of files that are damaged or missing.
+    private static let damageMessages = [
+        preparedMessage, "corrupt", "Plugin 'InnoDB' init function returned error", "Table 'mysql.",
+        "InnoDB: Plugin initialization aborted",
+        "InnoDB: Database creation was aborted", "Failed to open log (file './", "Can't init tc log",
+        "Can't open and lock privilege tables",
+        "Aria recovery failed", "Plugin 'Aria' registration as a STORAGE ENGINE failed",
+    ]
+
     /// Turns what the server wrote at its end into one message with a remedy.
     static func explain(_ log: String, paths: ServerPaths, port: Int) -> KeeperError {
         let errors = log.split(separator: "\n").filter { $0.contains("[ERROR]") }.map(String.init)
@@ -330,9 +351,7 @@ package struct ManagedServer: DatabaseServer {
                 "mariadbd ended while starting: \(reason). Its files are not the cause: check database.server_options, the memory "
                     + "and the owner of the files; see \(paths.errorLog)")
         }
-        if [preparedMessage, "corrupt", "Plugin 'InnoDB' init function returned error", "Table 'mysql."].contains(
-            where: log.contains)
-        {
+        if damageMessages.contains(where: log.contains) {
             return .damaged("the files of the database are damaged: \(last); see \(paths.errorLog)")
         }
         return .cannotStart("mariadbd ended while starting: \(last); see \(paths.errorLog)")
@@ -356,8 +375,8 @@ package struct ManagedServer: DatabaseServer {
         let pipe = Pipe()
         process.standardError = pipe
         if let output {
-            guard FileManager.default.createFile(atPath: output, contents: nil, attributes: [.posixPermissions: 0o600]),
-                let file = FileHandle(forWritingAtPath: output)
+            try DurableFile.write("", to: output)
+            guard let file = FileHandle(forWritingAtPath: output)
             else { throw KeeperError.commandFailed("can't write \(output)") }
             process.standardOutput = file
         } else {

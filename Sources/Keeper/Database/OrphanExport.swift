@@ -2,6 +2,7 @@ import ClusterCore
 import Foundation
 import MariaDBWire
 import NIOCore
+import NodeRuntime
 import ReplicatedLog
 
 /// Where transactions were put that one node had and the cluster has not.
@@ -29,8 +30,7 @@ extension OrphanExport {
 
     /// Writes what this node's log holds from `first` on, as binary log files and as text.
     package static func write(_ log: Log, from first: LSN, to directory: String) throws -> OrphanExport {
-        try FileManager.default.createDirectory(
-            atPath: directory, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
+        try DurableFile.makeDirectory(directory)
         var files: [String] = []
         var gtids: [GTID] = []
         var next = first
@@ -38,7 +38,7 @@ extension OrphanExport {
         func writeFile() throws {
             let number = "\(files.count + 1)"
             let file = "\(directory)/binlog." + String(repeating: "0", count: max(0, 6 - number.count)) + number
-            try Data(BinlogFile.bytes(of: pending).readableBytesView).write(to: URL(fileURLWithPath: file))
+            try DurableFile.write(Array(buffer: BinlogFile.bytes(of: pending)), to: file)
             files.append(file)
             pending = []
         }

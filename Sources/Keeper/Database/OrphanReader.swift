@@ -56,7 +56,7 @@ final class OrphanReader: @unchecked Sendable {  // all state is confined to the
         if transactions.isEmpty { return }
         let number = "\(files.count + 1)"
         let file = "\(directory)/binlog." + String(repeating: "0", count: max(0, 6 - number.count)) + number
-        try Data(BinlogFile.bytes(of: transactions).readableBytesView).write(to: URL(fileURLWithPath: file))
+        try DurableFile.write(Array(buffer: BinlogFile.bytes(of: transactions)), to: file)
         files.append(file)
         (transactions, size) = ([], 0)
     }

@@ -1,4 +1,5 @@
 import Foundation
+import NodeRuntime
 
 /// Moves the files of a server whose data stays on its disk into a folder of their own. Copies of other members' data are made beside
 /// them, and neither a mount point nor a folder of root's has a place for that.
@@ -11,11 +12,10 @@ package enum OwnDisk {
         let files = FileManager.default
         let folder = directory + "/" + name
         let found = try files.contentsOfDirectory(atPath: directory)
-        try files.createDirectory(
-            atPath: folder, withIntermediateDirectories: false, attributes: [.posixPermissions: 0o700])
+        try DurableFile.makeDirectory(folder)
         // That one belongs to the file system.
         for entry in found where entry != "lost+found" {
-            try files.moveItem(atPath: directory + "/" + entry, toPath: folder + "/" + entry)
+            try DurableFile.move(directory + "/" + entry, to: folder + "/" + entry)
         }
         return folder
     }
@@ -26,7 +26,7 @@ package enum OwnDisk {
         let folder = directory + "/" + name
         guard files.fileExists(atPath: folder) else { return }
         for entry in try files.contentsOfDirectory(atPath: folder) {
-            try files.moveItem(atPath: folder + "/" + entry, toPath: directory + "/" + entry)
+            try DurableFile.move(folder + "/" + entry, to: directory + "/" + entry)
         }
         try files.removeItem(atPath: folder)
     }

@@ -59,6 +59,7 @@ extension DatabaseDriver {
         // A local write since the inspection has the sequence number of the leader's next transaction. Starting after it would skip that one.
         let local = try await threads.runIfActive { try before.binlogState.gtids.first { try !log.contains($0) } }
         if let local { throw KeeperError.wrongState("somebody wrote to it directly (transaction \(local))") }
+        delegate?.databaseHasRemoteTables(try await control.remoteTables())
         let starts = try await control.follow(
             from: before, serverID: UInt32(settings.number.rawValue), relayPort: settings.relayPort,
             user: settings.relayCredentials.user, password: settings.relayCredentials.password)

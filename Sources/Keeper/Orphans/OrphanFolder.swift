@@ -110,25 +110,9 @@ package struct OrphanFolder: Sendable {
             (manifest.transactions, manifest.fingerprint) = (count, fingerprint.hex)
         } catch let error as BinlogDecodingError { manifest.obstacle = error.description }
         try ReplayScript.rewrite(directory + "/orphans.replay.sql", digests: digests)
-        for file in try FileManager.default.contentsOfDirectory(atPath: directory) {
-            try Self.sync("\(directory)/\(file)")
-        }
+        try DurableFile.syncTree(directory)
         try manifest.write(in: directory)
-        try syncParents()
         return manifest
-    }
-
-    /// Makes the folder's name durable, and that of `orphans`, which may be new too.
-    func syncParents() throws {
-        for path in ["/..", "/../.."] { try Self.sync(directory + path) }
-    }
-
-    private static func sync(_ path: String) throws {
-        let descriptor = open(path, O_RDONLY | O_CLOEXEC)
-        defer { if descriptor >= 0 { close(descriptor) } }
-        guard descriptor >= 0, fsync(descriptor) == 0 else {
-            throw KeeperError.commandFailed("cannot sync \(path): \(String(cString: strerror(errno)))")
-        }
     }
 
     // MARK: Reading

@@ -55,6 +55,6 @@ struct OrphanManifest: Codable, Sendable {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.prettyPrinted, .sortedKeys]
         let text = String(decoding: try encoder.encode(self), as: UTF8.self)
-        try PrivateFile.write(text + "\n", to: "\(directory)/\(Self.fileName)", mode: 0o600, replacing: true)
+        try DurableFile.write(text + "\n", to: "\(directory)/\(Self.fileName)")
     }
 }

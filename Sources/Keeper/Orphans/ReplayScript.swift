@@ -15,15 +15,16 @@ enum ReplayScript {
         guard let input = fopen(path, "re") else { return }
         defer { fclose(input) }
         let temporary = path + ".new"
-        guard FileManager.default.createFile(atPath: temporary, contents: nil, attributes: [.posixPermissions: 0o600]),
-            let output = fopen(temporary, "we")
+        try DurableFile.write("", to: temporary)
+        guard let output = fopen(temporary, "we")
         else { throw KeeperError.commandFailed("cannot write \(temporary)") }
         if !digests.isEmpty { fputs(OrphanLedger.applied.definitions.map { $0 + ";\n" }.joined(), output) }
         copy(input, to: output, digests)
         let isComplete = ferror(input) == 0 && ferror(output) == 0
-        guard fclose(output) == 0, isComplete, rename(temporary, path) == 0 else {
+        guard fclose(output) == 0, isComplete else {
             throw KeeperError.commandFailed("cannot write \(path): \(String(cString: strerror(errno)))")
         }
+        try DurableFile.publish(temporary, as: path)
     }
 
     private static func copy(

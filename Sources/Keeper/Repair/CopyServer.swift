@@ -60,15 +60,14 @@ package final class CopyServer: NodePart {
             logger.debug("the copy begins with changes in memory", metadata: ["error": "\(error)"])
         }
         switch driver.role.state {
-        case .primary: return try driver.server.copySource(isPrimary: true)
-        case .replica:
+        case .primary, .replica:
             // The member that asks may not have heard of it yet. Its copy would have the same wrong rows.
             if let damage = driver.damage {
                 throw CopyError(
                     "the database of \(identity.nodeID) is damaged, too, and waits for a copy (\(damage)). Another member is asked"
                 )
             }
-            return try driver.server.copySource(isPrimary: false)
+            return try driver.server.copySource(isPrimary: driver.isPrimary)
         default: throw CopyError("the donor's database is \(driver.role.state.name)")
         }
     }

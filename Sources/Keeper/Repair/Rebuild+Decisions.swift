@@ -12,7 +12,7 @@ extension Rebuild {
     // MARK: When
 
     /// Why this node's database should be replaced by a copy; nil while it need not.
-    private var reasonToRebuild: String? {
+    var reasonToRebuild: String? {
         if let requested { return requested.reason ?? "an administrator asked for it" }
         switch driver.role.state {
         case .needsProvision(let reason): return reason
@@ -29,6 +29,7 @@ extension Rebuild {
     package func runIfNeeded() {
         report()
         removeReplaced()
+        resolveDoubt()
         // It has become the leader since it was asked for.
         if case .primary = driver.role.state { requested = nil }
         guard let reason = reasonToRebuild else { return obstacle = nil }
@@ -103,7 +104,8 @@ extension Rebuild {
     /// Whether the cluster went on without this node (``MajorityRecovery``), and its log is from before.
     private var hasOtherHistory: Bool {
         let raft = consensus.raft
-        return raft.divergedAt != nil || (context.isLeftBehind && raft.log.lastTerm.era < raft.term.era)
+        return raft.divergedAt != nil || driver.records.flags.contains(.hasAbandonedWrites)
+            || (context.isLeftBehind && raft.log.lastTerm.era < raft.term.era)
     }
 
     // MARK: How
@@ -122,7 +124,7 @@ extension Rebuild {
         // Everything from there on is in this node's log.
         let lsn = consensus.raft.committed
         try await run(server, from: donor, through: lsn, stop: stop)
-        driver.records.replaced(holding: try consensus.log.state(through: lsn).position)
+        await driver.records.replaced(holding: try consensus.log.state(through: lsn).position)
     }
 
     private func chooseDonor() throws -> Member? {

@@ -57,3 +57,13 @@ public struct SQLError: Error, Sendable, Hashable, CustomStringConvertible {
         }
     }
 }
+
+extension SQLError {
+    /// Whether a table's files are damaged or missing.
+    public var isDamage: Bool {
+        // 1030 is any error of the engine: 180 and 194 are a corrupt index and a missing tablespace.
+        kind == .server
+            && ([1033, 1034, 1194, 1696, 1712, 1877, 1932].contains(errno)
+                || errno == 1030 && ["error 180 ", "error 194 "].contains { message.firstRange(of: $0) != nil })
+    }
+}

@@ -83,6 +83,14 @@ public enum NeededEvents {
         return changes + statements > 0 ? kept : empty(like: events, endingAt: last)
     }
 
+    /// A transaction with the same GTID that changes nothing, in the place of a DDL statement.
+    public static func nothing(of events: ByteBuffer) -> ByteBuffer? {
+        guard let query = LoggedDefinition.event(in: events),
+            let header = BinlogEventHeader(query, at: query.readerIndex)
+        else { return nil }
+        return empty(like: events, endingAt: header)
+    }
+
     /// As the server writes these statements.
     private static func isSavepoint(_ text: String?) -> Bool {
         text?.hasPrefix("SAVEPOINT `") ?? false || text?.hasPrefix("ROLLBACK TO `") ?? false

@@ -70,7 +70,7 @@ public struct BinlogSourceError: Error, Sendable, Equatable, CustomStringConvert
         case .binlogOff: "Start the server with log_bin and log_slave_updates"
         case .checksumsOff: "SET GLOBAL binlog_checksum=CRC32, and start after the files written before that"
         case .semiSyncRefused: "Use a MariaDB server that knows semi-sync replication (10.3 or later)"
-        case .positionPurged: "Provision the followers from this server, and keep its binlogs longer"
+        case .positionPurged: "Keep the server's binary logs for longer (binlog_expire_logs_seconds)"
         case .positionUnknown: "The server lacks transactions of the log: refill or provision it before it leads"
         case .positionDiverged: "The server has transactions that the log has not: export them and provision it anew"
         case .eventTooLarge:

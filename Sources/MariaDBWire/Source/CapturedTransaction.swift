@@ -19,4 +19,7 @@ public struct CapturedTransaction: Sendable, Equatable {
     public let events: ByteBuffer
     /// When the read that completed this part happened.
     public let receivedAt: NIODeadline
+
+    /// Whether this is a DDL statement, or the first part of one.
+    public var isDDL: Bool { (part == .whole || part == .first) && GTIDEvent(events)?.flags.contains(.ddl) == true }
 }

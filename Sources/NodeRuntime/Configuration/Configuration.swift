@@ -91,6 +91,7 @@ package struct Configuration: Sendable, Equatable {
         /// 0: no bound.
         package var maxApplyLagMB = 0
         package var maxApplyLagSeconds = 0
+        package var maxApplyBlockSeconds = 30
     }
 
     struct TLS: Sendable, Equatable {

@@ -94,6 +94,9 @@ extension Setting {
         .integer(
             "replication", "max_apply_lag_seconds", \.replication.maxApplyLagSeconds, 0...86_400,
             "Commits wait while a voter's database is further behind than this, in seconds. 0: they never wait."),
+        .integer(
+            "replication", "max_apply_block_seconds", \.replication.maxApplyBlockSeconds, 0...86_400,
+            "Sessions whose locks keep a follower from applying the log for this long are disconnected. 0: never."),
     ]
 
     private static let wal: [Setting] = [

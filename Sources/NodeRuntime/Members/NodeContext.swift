@@ -17,6 +17,7 @@ package final class NodeContext {
     package nonisolated let network: PeerNetwork
     package let administration: MembershipAdministration
     package let removedMembers: RemovedMembers
+    package let logDisk: DiskWatch
     package weak var speaker: (any NodeSpeaker)?
 
     /// What the other members last said of themselves.
@@ -42,7 +43,9 @@ package final class NodeContext {
         self.consensus = consensus
         history = History(store, logger: logger)
         network = consensus.network
-        removedMembers = RemovedMembers(store: store, logger: logger)
+        logDisk = DiskWatch(
+            directory: configuration.node.dataDirectory + "/wal", limit: configuration.stallLimit, logger: logger)
+        removedMembers = RemovedMembers(store: store, history: history, logger: logger)
         administration = MembershipAdministration(
             consensus: consensus, identity: identity, removedMembers: removedMembers, logger: logger)
         loadPause()

@@ -40,8 +40,6 @@ extension NodeContext {
         let text = pause.isOn ? "repairs are paused until \(pause.until)" : "repairs are no longer paused"
         logger.notice("\(text)")
         record("pause", text)
-        do { try store.save(pause, as: Self.pauseKey) } catch {
-            logger.warning("cannot save that \(text)", metadata: ["error": "\(error)"])
-        }
+        history.later { [key = Self.pauseKey] in try $0.save(new, as: key) }
     }
 }

@@ -22,6 +22,14 @@ package struct PeerReport: Codable, Sendable {
     package var leftBehind: [NodeNumber]?
     /// How old the oldest transaction is that the database has not applied; nil when that is not known.
     package var lagSeconds: Double?
+    /// Why its database neither follows nor leads.
+    package var doubt: Doubt?
+    /// The tables and files that its database cannot read.
+    package var damaged: [String]?
+    /// A digest of its database's settings that change results.
+    package var settingsDigest: String?
+    /// These settings, while another member's digest differs.
+    package var settings: [String: String]?
     /// Whether a client keeps its database from applying the log. If it is elected, such clients are disconnected.
     package var waitsForLock: Bool?
     /// The leader's word on how far the members have to go that are far behind, by their numbers.

@@ -19,13 +19,12 @@ package final class RemovedMembers {
     nonisolated static let removedMax = 4_096
     private static let key = "removals"
 
-    private let store: StateStore
-    private let logger: Logger
+    private let history: History
+
     private var book = Book()
 
-    init(store: StateStore, logger: Logger) {
-        self.store = store
-        self.logger = logger
+    init(store: StateStore, history: History, logger: Logger) {
+        self.history = history
         do {
             if let bytes = try store.value(Self.key) { book = try JSONDecoder().decode(Book.self, from: Data(bytes)) }
         } catch { logger.error("cannot read the list of removed members", metadata: ["error": "\(error)"]) }
@@ -61,11 +60,7 @@ package final class RemovedMembers {
         save()
     }
 
-    private func save() {
-        do { try store.set(Self.key, to: [UInt8](try JSONEncoder().encode(book))) } catch {
-            logger.error("cannot save the list of removed members", metadata: ["error": "\(error)"])
-        }
-    }
+    private func save() { history.later { [book, key = Self.key] in try $0.save(book, as: key) } }
 
     /// Keeps what the cluster knows for a node that has just joined, before it runs.
     package nonisolated static func learn(_ removed: [String: Date], in store: StateStore) throws {

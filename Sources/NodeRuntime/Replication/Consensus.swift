@@ -35,7 +35,7 @@ package final class Consensus {
     /// Called with every tick of Raft's clock.
     package var onTick: (@NodeLoop () -> Void)?
     private var commitPushArmed = false
-    private var loopSync = LoopSyncPolicy()
+    private let metadataQueue = DispatchQueue(label: "log-metadata")
     /// ``mayConfirm`` as of the last tick.
     private var couldConfirm = false
 
@@ -177,18 +177,16 @@ package final class Consensus {
         if let lsn = output.committed { observer?.committed(through: lsn) }
         for peer in output.pump { pump(peer) }
         armCommitPush()
-        if output.hasUnwritten { sync() }
+        if output.hasUnwritten { log.wake() }
+        writeMetadata()
     }
 
-    /// A follower has nothing better to do than to store what it was sent: as long as the disk is quick it does so here, and its
-    /// answer leaves two changes of thread earlier.
-    private func sync() {
-        let start = Self.now
-        if log.queuedBytes > LoopSyncPolicy.bytesMax { loopSync.expectSlowDisk(after: start) }
-        guard raft.role != .leader, loopSync.allows(start) else { return log.wake() }
-        guard let notice = log.writeHere(bytesMax: LoopSyncPolicy.bytesMax) else { return }
-        loopSync.finished(start, Self.now)
-        durable(notice)
+    private func writeMetadata() {
+        guard let write = replica.nextMetadataWrite() else { return }
+        metadataQueue.async {
+            let result = write.run()
+            NodeLoop.enqueue { self.carryOut(self.replica.written(write, result)) }
+        }
     }
 
     private func armCommitPush() {
@@ -212,25 +210,5 @@ package final class Consensus {
     private func applyMembership() {
         let others = replica.membership.members.filter { $0.number != raft.node }
         network.setPeers(Dictionary(uniqueKeysWithValues: others.map { ($0.number, $0.address) }))
-    }
-}
-
-/// When the loop may wait for the disk itself: only while the disk has lately been quick and had little to do. Otherwise the log's own
-/// thread does it for a while; so a stalled disk holds up the loop, and with it the answers to heartbeats, once and not for long.
-private struct LoopSyncPolicy {
-    /// More than this at once is a catch-up, which is the other thread's work.
-    static let bytesMax = 64 << 10
-    private static let slow = Duration.milliseconds(4)
-    private static let rest = Duration.seconds(2)
-
-    private var restsUntil = ClusterCore.Instant.zero
-
-    /// A large transaction keeps the disk busy, for the database has to write it, too.
-    mutating func expectSlowDisk(after now: ClusterCore.Instant) { restsUntil = now + Self.rest }
-
-    func allows(_ now: ClusterCore.Instant) -> Bool { now >= restsUntil }
-
-    mutating func finished(_ start: ClusterCore.Instant, _ end: ClusterCore.Instant) {
-        if end.duration(since: start) > Self.slow { restsUntil = end + Self.rest }
     }
 }

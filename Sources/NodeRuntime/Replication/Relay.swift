@@ -15,7 +15,7 @@ package final class Relay {
     package private(set) var committed: LSN = .zero
     /// While rows are compared: nothing after this entry is sent. It must be the last of its batch.
     package var limit: LSN? { didSet { advance() } }
-    package let emptied = EmptiedTables()
+    package let skipped = SkippedTables()
     private var end: LSN { limit.map { min($0, committed) } ?? committed }
     /// What the sessions that have ended were sent.
     private var sentBefore = GTIDPosition()
@@ -56,7 +56,7 @@ package final class Relay {
 
     private func open(_ session: BinlogReplicaSession, at position: GTIDPosition) {
         let feed = RelayFeed(
-            session: session, log: log, threads: threads, position: position, emptied: emptied
+            session: session, log: log, threads: threads, position: position, skipped: skipped
         ) { [weak self] error in
             self?.failed(session, error)
         }
@@ -77,19 +77,22 @@ package final class Relay {
     }
 }
 
-/// MEMORY tables whose rows this server lost when it restarted. Changes of those rows would stop replication, again and again, since no copy
-/// has them either. So they are left out until somebody truncates or defines the table.
+/// The tables whose row changes this server must not apply.
 @NodeLoop
-package final class EmptiedTables {
-    private var tables: Set<TableName> = []
+package final class SkippedTables {
+    /// MEMORY tables whose rows this server lost when it restarted. Changes of those rows would stop replication, again and again,
+    /// since no copy has them either. So they are left out until somebody truncates or defines the table.
+    private var emptied: Set<TableName> = []
+    package var remote = RemoteTables()
 
     /// Returns false if it is known.
-    package func insert(_ table: TableName) -> Bool { tables.insert(table).inserted }
+    package func insert(emptied table: TableName) -> Bool { emptied.insert(table).inserted }
 
     /// - Returns: the transaction as the server can take it; nil when it can stay as it is.
     func adapted(_ events: ByteBuffer) -> ByteBuffer? {
-        if !tables.isEmpty, case .tablesDefined(let defined)? = LoggedChange(events) { tables.subtract(defined) }
-        return NeededEvents.of(events, without: tables)
+        if !emptied.isEmpty, case .tablesDefined(let defined)? = LoggedChange(events) { emptied.subtract(defined) }
+        if remote.update(with: events) { return NeededEvents.nothing(of: events) }
+        return NeededEvents.of(events, without: remote.names.isEmpty ? emptied : emptied.union(remote.names))
     }
 }
 

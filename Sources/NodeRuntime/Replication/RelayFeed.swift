@@ -23,7 +23,7 @@ final class RelayFeed {
     private let session: any RelaySession
     private let log: Log
     private let threads: NIOThreadPool
-    private let emptied: EmptiedTables
+    private let skipped: SkippedTables
     private let failed: @NodeLoop (any Error) -> Void
     /// What the replica has already; those transactions are passed over.
     private let skip: GTIDPosition
@@ -42,13 +42,13 @@ final class RelayFeed {
 
     init(
         session: any RelaySession, log: Log, threads: NIOThreadPool, position: GTIDPosition,
-        emptied: EmptiedTables = EmptiedTables(), failed: @escaping @NodeLoop (any Error) -> Void
+        skipped: SkippedTables = SkippedTables(), failed: @escaping @NodeLoop (any Error) -> Void
     ) {
         self.session = session
         self.log = log
         self.threads = threads
         self.skip = position
-        self.emptied = emptied
+        self.skipped = skipped
         self.failed = failed
     }
 
@@ -144,7 +144,7 @@ final class RelayFeed {
         guard let gtid = entry.gtid, !skip.covers(gtid) else { return }
         let events =
             entry.kind == .transaction
-            ? emptied.adapted(entry.body) ?? IdempotentDefinitions.adapted(entry.body) : nil
+            ? skipped.adapted(entry.body) ?? IdempotentDefinitions.adapted(entry.body) : nil
         session.send(events: events ?? entry.body)
         sent.advance(to: gtid)
         sentEntries += 1

@@ -2,7 +2,7 @@ import Dispatch
 import Foundation
 import Logging
 
-/// Writes to the ``StateStore`` what nothing depends on, on a thread of its own: a slow disk must not hold up heartbeats and commits.
+/// Writes to the ``StateStore``, in order and on a thread of its own: a slow disk must not hold up heartbeats and commits.
 @NodeLoop
 package final class History {
     private let store: StateStore
@@ -16,7 +16,7 @@ package final class History {
     /// While the disk stands still, more are dropped.
     private static let pendingMax = 10_000
 
-    init(_ store: StateStore, logger: Logger) {
+    package init(_ store: StateStore, logger: Logger) {
         self.store = store
         self.logger = logger
         recent = read(last: Self.recentMax)
@@ -36,6 +36,9 @@ package final class History {
             NodeLoop.enqueue { self.pending -= 1 }
         }
     }
+
+    /// Returns when all earlier writes are done.
+    package func drain() async { await withCheckedContinuation { done in queue.async { done.resume() } } }
 
     /// Blocks until everything is written.
     package func flush() { queue.sync {} }

@@ -19,6 +19,7 @@ final class SQLite {
         var message: String
 
         var isNoDatabase: Bool { code & 0xFF == SQLITE_NOTADB }
+        var isCorruption: Bool { code & 0xFF == SQLITE_CORRUPT }
         var isDiskFull: Bool { code & 0xFF == SQLITE_FULL }
     }
 

@@ -1,5 +1,6 @@
 import ClusterCore
 import Foundation
+import Logging
 import ReplicatedLog
 import Synchronization
 
@@ -26,6 +27,32 @@ package final class StateStore: Sendable {
 
     package static func open(in directory: DataDirectory) throws(StateStoreError) -> StateStore {
         try StateStore(path: directory.state + "/state.sqlite")
+    }
+
+    /// For the agent's start: a damaged file is moved aside, since no confirmed write depends on it.
+    package static func openOrReplace(in directory: DataDirectory, logger: Logger) throws -> StateStore {
+        do throws(StateStoreError) {
+            let store = try open(in: directory)
+            try store.checkIntegrity()
+            return store
+        } catch {
+            // Beside a log without metadata, it is the file of an early release, which holds the term and the vote.
+            guard error.isDamage, try StoredLog.contents(of: directory.wal) == .log else { throw error }
+            let path = directory.state + "/state.sqlite"
+            // The main file goes last: SQLite must not find the old write-ahead log beside a new one.
+            for suffix in ["-wal", "-shm", ""] where FileManager.default.fileExists(atPath: path + suffix) {
+                try DurableFile.move(path + suffix, to: path + ".damaged" + suffix)
+            }
+            logger.error(
+                "the agent's state is damaged, and begins anew. No write is lost, but this member forgets its event history and which certificates were revoked",
+                metadata: ["moved_to": "\(path).damaged", "error": "\(error)"])
+            return try open(in: directory)
+        }
+    }
+
+    private func checkIntegrity() throws(StateStoreError) {
+        let verdict = try read { try $0.run("PRAGMA quick_check(1)").first?.first?.text ?? "" }
+        guard verdict == "ok" else { throw .nonsense(path: path, what: verdict) }
     }
 
     func migrate() throws(StateStoreError) { try read { try StateSchema.migrate($0) } }

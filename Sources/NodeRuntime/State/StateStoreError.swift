@@ -22,6 +22,15 @@ package enum StateStoreError: Error, Hashable, Sendable, CustomStringConvertible
         }
     }
 
+    /// Whether the content of the file is the cause.
+    var isDamage: Bool {
+        switch self {
+        case .notOurs, .nonsense: true
+        case .sqlite(_, let code, let message): SQLite.Failure(code: code, message: message).isCorruption
+        case .newer: false
+        }
+    }
+
     init(_ error: any Error, path: String) {
         switch error {
         case let error as StateStoreError: self = error

@@ -43,6 +43,30 @@ public enum DatabaseProbe {
         try await runner.run(deadline: deadline) { session throws(SQLError) in try observe(session) }
     }
 
+    /// False once the server could not create its next binary log. `@@log_bin` stays ON then, and SHOW BINARY LOGS would wait
+    /// behind commits.
+    public static func isBinlogOpen(_ session: SQLSession) throws(SQLError) -> Bool {
+        do throws(SQLError) { try session.query("DO BINLOG_GTID_POS('wolfscale', 0)") } catch {
+            guard error.kind == .server else { throw error }
+            return error.errno != noBinaryLogging
+        }
+        return true
+    }
+
+    private static let noBinaryLogging: UInt32 = 1381
+
+    /// Whether a transaction that is being applied waits for a lock.
+    public static func applierWaitsForLock(_ session: SQLSession) throws(SQLError) -> Bool {
+        try session.query(
+            """
+            SELECT EXISTS (SELECT 1 FROM information_schema.PROCESSLIST \
+            WHERE USER = 'system user' AND STATE LIKE 'Waiting for % lock') \
+            OR EXISTS (SELECT 1 FROM information_schema.INNODB_TRX JOIN information_schema.PROCESSLIST \
+            ON trx_mysql_thread_id = ID WHERE trx_state = 'LOCK WAIT' AND USER = 'system user')
+            """
+        ).scalar == "1"
+    }
+
     /// All replica channels. Waits for a STOP SLAVE under way.
     public static func replicaChannels(_ session: SQLSession) throws(SQLError) -> [ReplicaChannel] {
         try session.query("SHOW ALL SLAVES STATUS").dictionaries.map { ReplicaChannel($0) }

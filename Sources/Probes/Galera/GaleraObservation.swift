@@ -52,6 +52,9 @@ public struct GaleraObservation: Sendable, Hashable {
     public var writeSetBytesMax: UInt64 = 0
     public var writeSetRowsMax: UInt64 = 0
     public var filters: [ReplicationFilter] = []
+    /// False once the node could not create its next binary log.
+    public var isBinlogOpen = true
+    public var resultSettings: ResultSettings?
 
     /// All that is in the binlog or was applied.
     public var position: GTIDPosition {

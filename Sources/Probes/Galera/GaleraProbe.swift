@@ -51,7 +51,8 @@ public enum GaleraProbe {
             versionText: variables.text("version"), localDomain: variables.number("gtid_domain_id"),
             writeSetBytesMax: variables.number("wsrep_max_ws_size"),
             writeSetRowsMax: variables.number("wsrep_max_ws_rows"),
-            filters: try ReplicationFilter.read(session, channel: channel))
+            filters: try ReplicationFilter.read(session, channel: channel),
+            isBinlogOpen: try DatabaseProbe.isBinlogOpen(session), resultSettings: try ResultSettings.read(session))
     }
 
     /// Waits until the node has applied all that the cluster had certified when this began, then looks.

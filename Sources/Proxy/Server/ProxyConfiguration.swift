@@ -26,6 +26,8 @@ public struct ProxyConfiguration: Sendable {
     public var tellsClientAddress = false
     /// Whether the databases would believe that of the agents beside them.
     public var databasesTakeHeaders = false
+    /// Whether a write is confirmed only while the leader's binary log is on. In a cluster, it has bypassed the quorum otherwise.
+    public var requiresBinlog = false
     /// Gets a line for wrong logins, for the history.
     public var journal: @Sendable (String) -> Void = { _ in }
     /// For clients that ask for TLS; nil offers none.

@@ -28,6 +28,8 @@ struct ConnectionRecord {
     var holds: StatementEffects = []
     var isInTransaction = false
     var untold = UntoldChanges()
+    /// It has changed something, and the server has not reported a GTID for that yet.
+    var hasUnloggedWrite = false
     /// By the flags of its last answer.
     var dialect: SQLDialect = []
     /// The client's prepared statements, by the client's numbers.

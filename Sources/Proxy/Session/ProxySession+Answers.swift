@@ -59,13 +59,23 @@ extension ProxySession: BackendOwner {
                     let flagsAt = bytes.readerIndex + payload.lowerBound + status.flagsAt
                     bytes.setInteger(status.flags.rawValue, at: flagsAt, endianness: .little)
                 }
-                if status.changes != nil {
-                    pass(&bytes, payload.lowerBound - PacketFraming.headerBytes)
-                    rewrite(&bytes, payload.count, status)
-                    count = 0
+                let checksBinlog = worker.configuration.requiresBinlog && machine.mayHaveUnloggedWrite
+                guard status.changes != nil || checksBinlog else {
+                    machine.told(status)
+                    if isLast { return complete(&bytes, count) }
+                    continue
+                }
+                pass(&bytes, payload.lowerBound - PacketFraming.headerBytes)
+                count = 0
+                guard let packet = takeStatusPacket(&bytes, payload.count, status, checksBinlog: checksBinlog) else {
+                    return close()
                 }
                 machine.told(status)
-                if isLast { return complete(&bytes, count) }
+                if isLast, checksBinlog, streaming == nil, let check = machine.binlogCheck(after: status) {
+                    return confirm(packet, after: check, at: backend)
+                }
+                passOn(packet)
+                if isLast { return complete() }
             case .withoutDefinitions(let payload):
                 pass(&bytes, payload.lowerBound - PacketFraming.headerBytes)
                 addDefinitions(&bytes, payload.count)
@@ -107,15 +117,38 @@ extension ProxySession: BackendOwner {
         if let numbered = renumbering?.take(from: &part) { write(numbered) }
     }
 
-    /// Passes on a packet without the changes that only the proxy asked for.
-    private func rewrite(_ bytes: inout ByteBuffer, _ count: Int, _ status: StatusPacket) {
-        guard let packet = bytes.readSlice(length: PacketFraming.headerBytes + count) else { return }
-        let payload = packet.withUnsafeReadableBytes {
-            machine.rewrite(UnsafeRawBufferPointer(rebasing: $0[PacketFraming.headerBytes...]), status)
+    /// Reads an OK or EOF packet, and returns it without the changes that only the proxy asked for.
+    private func takeStatusPacket(_ bytes: inout ByteBuffer, _ count: Int, _ status: StatusPacket, checksBinlog: Bool)
+        -> ByteBuffer?
+    {
+        guard let packet = bytes.readSlice(length: PacketFraming.headerBytes + count) else { return nil }
+        return packet.withUnsafeReadableBytes { whole in
+            let payload = UnsafeRawBufferPointer(rebasing: whole[PacketFraming.headerBytes...])
+            defer { if checksBinlog { machine.trackUnloggedWrite(status, payload) } }
+            guard status.changes != nil else { return packet }
+            var rewritten = ByteBuffer()
+            rewritten.writePacket(machine.rewrite(payload, status), sequence: whole[3])
+            return rewritten
         }
-        var rewritten = ByteBuffer()
-        rewritten.writePacket(payload, sequence: packet.getInteger(at: packet.readerIndex + 3) ?? 1)
-        passOn(rewritten)
+    }
+
+    /// Passes on the end of an answer once the leader's server has shown that its binary log is on. Otherwise the client loses
+    /// its connection, as with any write whose outcome is unknown.
+    private func confirm(_ packet: ByteBuffer, after check: String, at backend: BackendConnection) {
+        answering = nil
+        var command = ByteBuffer(bytes: [Command.query])
+        command.writeString(check)
+        backend.run(command, shape: .results) { [self] answer in
+            guard machine.phase == .ready, machine.binlogChecked(answer) else {
+                logger.error(
+                    "a write is not confirmed, because the leader's binary log may be off",
+                    metadata: ["at": "\(backend.address)"])
+                return close()
+            }
+            answering = backend
+            passOn(packet)
+            complete()
+        }
     }
 
     /// Adds the column definitions that the database left out.

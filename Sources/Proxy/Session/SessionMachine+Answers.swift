@@ -69,7 +69,9 @@ extension SessionMachine {
     /// - Parameter hadMore: the change can be that of an earlier statement.
     private mutating func take(_ change: SessionChange, from place: Place, _ hadMore: Bool) {
         switch change {
-        case .systemVariable("last_gtid", let value): if let gtid = GTID(value) { position.advance(to: gtid) }
+        case .systemVariable("last_gtid", let value):
+            if let gtid = GTID(value) { position.advance(to: gtid) }
+            current?.hasGTID = true
         case .systemVariable(let name, let value):
             let isCertain = current?.summary.hasOwnSettings != true || current?.summary.isSingle == true
             if isCertain, !isTemporary(name) {

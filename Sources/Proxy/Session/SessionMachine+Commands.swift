@@ -30,6 +30,8 @@ struct ClientCommand {
     var isRepeated = false
     /// The client has a part of the answer.
     var isAnswered = false
+    /// The status packet that is being read reports a new GTID.
+    var hasGTID = false
     /// A PREPARE that succeeded with warnings.
     var hasPreparedWithWarnings = false
 

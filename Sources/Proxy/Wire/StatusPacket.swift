@@ -11,6 +11,8 @@ struct StatusPacket: Equatable {
     var lastInsertID: UInt64 = 0
     /// False for the short EOF packet, which has no room for session state.
     var isOK = true
+    /// Whether it ends a result set.
+    var endsRows = false
     /// Where the length-encoded message begins, relative to the payload; nil when there is none.
     var messageStart: Int?
     /// The session state changes, relative to the payload, without their length; nil when there are none.
@@ -20,6 +22,7 @@ struct StatusPacket: Equatable {
     init?(_ payload: UnsafeRawBufferPointer) {
         var reader = ByteReader(payload)
         guard let first = reader.byte(), first == 0x00 || first == 0xFE else { return nil }
+        endsRows = first == 0xFE
         if first == 0xFE, payload.count < 7 {
             guard let warnings = reader.integer(bytes: 2), let flags = reader.integer(bytes: 2) else { return nil }
             self.warnings = UInt16(warnings)
@@ -39,5 +42,18 @@ struct StatusPacket: Equatable {
         messageStart = reader.position
         guard self.flags.contains(.sessionStateChanged), reader.lengthEncodedRange() != nil else { return }
         changes = reader.lengthEncodedRange()
+    }
+}
+
+extension StatusPacket {
+    /// Whether the statement may have changed rows. Many drivers ask for the number of rows that an UPDATE has matched, and only its
+    /// message says that none of them changed.
+    func hasChangedRows(_ payload: UnsafeRawBufferPointer) -> Bool {
+        guard affectedRows > 0, let messageStart else { return affectedRows > 0 }
+        var reader = ByteReader(UnsafeRawBufferPointer(rebasing: payload[messageStart...]))
+        guard let message = reader.lengthEncodedText() else { return true }
+        // With that option, an upsert counts a row that it has left as it was as one affected row and one duplicate.
+        return !message.hasPrefix("Rows matched: \(affectedRows)  Changed: 0 ")
+            && !message.hasPrefix("Records: \(affectedRows)  Duplicates: \(affectedRows) ")
     }
 }

@@ -76,11 +76,14 @@ public final class DataDirectory: Sendable {
     }
 
     private static func makeDirectory(_ path: String) throws(DataDirectoryError) {
-        if mkdir(path, 0o700) == 0 { return }
+        if mkdir(path, 0o700) == 0 {
+            do throws(DiskError) { return try PosixDisk().syncDirectory(path + "/..") } catch {
+                throw DataDirectoryError(error)
+            }
+        }
         if errno == ENOENT, let slash = path.lastIndex(of: "/"), slash > path.startIndex {
             try makeDirectory(String(path[..<slash]))
-            guard mkdir(path, 0o700) == 0 else { throw .last("mkdir", path) }
-            return
+            return try makeDirectory(path)
         }
         guard errno == EEXIST else { throw .last("mkdir", path) }
         var status = stat()

@@ -117,6 +117,10 @@ final class FakeAdministration: ClusterAdministration {
         return MembershipChange(
             member: Member(id: id, number: NodeNumber(2), role: .voter, address: "a:1"), lsn: LSN(78))
     }
+    func trustDatabase() async throws(AdministrationError) -> MemberStatus {
+        throw .refused(reason: "the database of node-1 is not in doubt")
+    }
+
     func restartDatabase() async throws(AdministrationError) -> MemberStatus {
         if let failure = state.withLock({ $0.failure }) { throw failure }
         state.withLock { $0.restarts += 1 }

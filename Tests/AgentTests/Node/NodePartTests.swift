@@ -90,7 +90,7 @@ extension NodeContext {
             #expect(try context.store.events(last: 1).isEmpty && context.store.loadApplied().lsn == .zero)
             disk.signal()
             // What was proven of a database must not come after its replacement.
-            records.replaced(holding: GTIDPosition())
+            await records.replaced(holding: GTIDPosition())
             #expect(await context.history.events(last: 1).map(\.reason) == ["it happened"])
             #expect(try context.store.loadApplied() == AppliedPosition())
         }

@@ -44,7 +44,8 @@ import WANLink
 
     @NodeLoop @Test func aStolenKeysCertificatesCountNoMore() throws {
         let store = try StateStore(path: ":memory:")
-        let removed = RemovedMembers(store: store, logger: Logger(label: "test"))
+        let history = History(store, logger: Logger(label: "test"))
+        let removed = RemovedMembers(store: store, history: history, logger: Logger(label: "test"))
         let now = Date()
         let member = Member(id: "a", number: NodeNumber(1), role: .voter, site: "", address: "a:1", api: "")
         removed.committed(Membership([member]), now: now)
@@ -54,7 +55,9 @@ import WANLink
         #expect(removed.objection(to: try certificate("a", now: now)) == nil)
         #expect(!removed.learn(renewed: ["a": now - 9]), "an older report changes nothing")
         #expect(!removed.learn(renewed: ["a": now + 86_400]), "that would lock a out")
-        #expect(RemovedMembers(store: store, logger: Logger(label: "test")).objection(to: stolen) != nil)
+        history.flush()
+        #expect(
+            RemovedMembers(store: store, history: history, logger: Logger(label: "test")).objection(to: stolen) != nil)
     }
 
     @NodeLoop @Test func aRemovedMembersOldCertificateCountsNoMore() throws {
@@ -63,10 +66,11 @@ import WANLink
         try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
         defer { do { try FileManager.default.removeItem(atPath: folder) } catch { Issue.record(error) } }
         let store = try StateStore(path: folder + "/state.sqlite")
+        let history = History(store, logger: Logger(label: "test"))
         func member(_ id: String, _ number: UInt16) -> Member {
             Member(id: id, number: NodeNumber(number), role: .voter, site: "", address: "\(id):1", api: "")
         }
-        let removed = RemovedMembers(store: store, logger: Logger(label: "test"))
+        let removed = RemovedMembers(store: store, history: history, logger: Logger(label: "test"))
         let now = Date()
         removed.committed(Membership([member("a", 1), member("b", 2)]), now: now)
         let old = try certificate("b", now: now - 60)
@@ -76,10 +80,11 @@ import WANLink
         #expect(removed.objection(to: try certificate("b", now: now + 5)) == nil)
         #expect(removed.objection(to: try certificate("a", now: now - 60)) == nil)
         // It is remembered, also by one that joins later.
-        #expect(RemovedMembers(store: store, logger: Logger(label: "test")).objection(to: old) != nil)
+        history.flush()
+        #expect(RemovedMembers(store: store, history: history, logger: Logger(label: "test")).objection(to: old) != nil)
         let other = try StateStore(path: folder + "/other.sqlite")
         try RemovedMembers.learn(removed.all, in: other)
-        let learnt = RemovedMembers(store: other, logger: Logger(label: "test"))
+        let learnt = RemovedMembers(store: other, history: history, logger: Logger(label: "test"))
         learnt.committed(Membership([member("a", 1)]), now: now)
         #expect(learnt.objection(to: old) != nil)
     }

@@ -41,6 +41,15 @@ struct OrphanExportTests {
         #expect(DatabaseDriver.count([orphan], after: common) == 3)
     }
 
+    @Test("The binary log of a copy lacks the beginning of every domain")
+    func otherDomains() throws {
+        let orphan = GTID(domain: 0, server: 2, sequence: 8)
+        let common = DatabaseDriver.lastCommon(before: [orphan], held: try #require(GTIDState("0-1-7,0-2-8,5-1-1"))) {
+            $0.server == 1
+        }
+        #expect(common.description == "0-1-7,5-1-1")
+    }
+
     @Test("The log may have gone on past an orphan")
     func count() throws {
         let common = try #require(GTIDPosition("0-3-104"))

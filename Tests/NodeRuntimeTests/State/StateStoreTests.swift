@@ -87,7 +87,10 @@ import Testing
         #expect(
             try store.loadApplied() == AppliedPosition(lsn: LSN(40), position: try #require(GTIDPosition("0-1-40"))))
         #expect(try store.events(last: 9).map(\.details) == [["from": "1"]])
-        #expect(RemovedMembers(store: store, logger: Logger(label: "test")).all.keys.sorted() == ["db3"])
+        #expect(
+            RemovedMembers(
+                store: store, history: History(store, logger: Logger(label: "test")), logger: Logger(label: "test")
+            ).all.keys.sorted() == ["db3"])
         let new = try StateStore(path: folder + "/new.sqlite")
         try new.migrate()
         #expect(try columns(store) == columns(new), "a released migration was changed; add another one instead")

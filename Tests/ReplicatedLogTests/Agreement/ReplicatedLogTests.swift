@@ -47,10 +47,32 @@ import Testing
         return (.append(AppendEntries(term: Term(term), prev: prev, batches: [], commit: LSN(lsn - 1))), [batch])
     }
 
+    /// Does the work of the metadata's thread, and returns the messages that waited for it.
+    @discardableResult
+    private func writeMetadata(_ log: ReplicatedLog) -> ReplicatedLog.Output {
+        log.nextMetadataWrite().map { log.written($0, $0.run()) } ?? ReplicatedLog.Output()
+    }
+
+    @Test func aNodeWhoseDiskHangsFollowsANewLeaderWithoutTouchingTheDisk() throws {
+        let disk = try disk()
+        let log = try open(disk)
+        for (message, batches) in [try append(1), try append(2)] {
+            _ = try log.receive(message, batches: batches, from: NodeNumber(2), now: at(1))
+        }
+        writeMetadata(log)
+        let operations = disk.operations
+        let (message, batches) = try append(2, term: 2)
+        #expect(try log.receive(message, batches: batches, from: NodeNumber(3), now: at(2)).messages.isEmpty)
+        log.markCommitted()
+        #expect(log.raft.leader == NodeNumber(3) && disk.operations == operations)
+        #expect(!writeMetadata(log).messages.isEmpty)
+    }
+
     @Test func aVoteIsOnTheDiskBeforeItIsGiven() throws {
         let disk = try disk()
         let log = try open(disk)
-        #expect(isGranted(try log.receive(voteRequest(4), from: NodeNumber(2), now: at(1))))
+        #expect(!isGranted(try log.receive(voteRequest(4), from: NodeNumber(2), now: at(1))))
+        #expect(isGranted(writeMetadata(log)))
         let again = try open(disk.powerLost(seed: 1))
         #expect(again.raft.votedFor == NodeNumber(2) && again.raft.term == Term(4))
         #expect(!isGranted(try again.receive(voteRequest(4), from: NodeNumber(3), now: at(2))))
@@ -66,7 +88,7 @@ import Testing
             disk.inject(.error(5), at: disk.operations + operation)
             for _ in 0..<3 {
                 let output = try log.receive(voteRequest(4), from: NodeNumber(2), now: at(1))
-                #expect(output.messages.isEmpty && output.notices.isEmpty, "operation \(operation)")
+                #expect(output.messages.isEmpty && writeMetadata(log).messages.isEmpty, "operation \(operation)")
             }
             #expect(failures == 1 && log.failure != nil)
         }
@@ -80,6 +102,7 @@ import Testing
             let vote = VoteReply(term: Term(isPreVote ? 0 : 1), round: Term(1), isPreVote: isPreVote, refusal: nil)
             _ = try log.receive(.voteReply(vote), from: NodeNumber(2), now: at(2))
         }
+        writeMetadata(log)
         #expect(log.raft.role == .leader)
         _ = try log.propose([.noOp])
         disk.inject(.error(28), at: disk.operations)
@@ -103,7 +126,10 @@ import Testing
         #expect(log.membership == four)
         // Another leader has something else there.
         let (message, batches) = try append(2, term: 2)
-        _ = try log.receive(message, batches: batches, from: NodeNumber(3), now: at(2))
+        for _ in 0..<2 {
+            _ = try log.receive(message, batches: batches, from: NodeNumber(3), now: at(2))
+            writeMetadata(log)
+        }
         #expect(log.membership == Self.members)
         for seed in UInt64(0)..<4 { #expect(try open(disk.powerLost(seed: seed)).membership == Self.members) }
     }
@@ -118,6 +144,8 @@ import Testing
             _ = try log.receive(message, batches: batches, from: NodeNumber(2), now: at(1))
             _ = log.durable(try #require(log.entries.writeHere(bytesMax: .max)), now: at(1))
         }
+        #expect(log.hasUnwrittenMetadata)
+        writeMetadata(log)
         #expect(try log.entries.purge(through: log.raft.committed, olderThan: .max).segments > 0)
         _ = log.handle(.trimmed(through: log.entries.first.previous), now: at(2))
         #expect(try open(disk.restarted()).raft.membership == four)
@@ -186,6 +214,7 @@ import Testing
         let record = MembershipRecord(position: LogPosition(lsn: LSN(70), term: Term(2)), membership: five)
         #expect(log.told(record) && !log.told(record))
         #expect(log.membership == five && log.raft.membership == Self.members)
+        writeMetadata(log)
         let again = try open(disk.powerLost(seed: 1))
         #expect(again.membership == five && again.raft.membership == Self.members)
     }

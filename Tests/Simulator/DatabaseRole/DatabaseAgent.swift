@@ -20,6 +20,9 @@ final class DatabaseAgent {
     var owesAcknowledgement = false
     /// Whether the database may lack changes of transactions that its binlog names.
     var mayLackChanges = true
+    /// What the last inspection found.
+    var doubt = Doubt.unusable
+    var isTrusted = false
     /// Since when the database has been writable though its agent does not lead its term.
     var servesInVainSince: UInt64?
 
@@ -44,11 +47,12 @@ final class DatabaseAgent {
         owesAcknowledgement = false
         mayLackChanges = true
         servesInVainSince = nil
+        isTrusted = false
     }
 
     func prove() { if !mayLackChanges { proven = database.durable } }
     /// The database is a copy.
-    func wasReplaced() { proven = database.binlog.count }
+    func wasReplaced() { (proven, isTrusted) = (database.binlog.count, false) }
 
     /// The capture's connection ends.
     func disconnect() {

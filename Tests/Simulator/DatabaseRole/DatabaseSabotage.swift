@@ -32,6 +32,11 @@ enum DatabaseSabotage: String, CaseIterable, Sendable {
     /// Does not acknowledge again what was committed while nobody was attached. (I7)
     case forgetsOldAcknowledgements
 
+    /// Lets every database that is in doubt wait for a copy, although there is none to copy. (I14)
+    case waitsForACopyForever
+    /// Trusts a follower that may lack a confirmed change, when all databases are in doubt. (I14)
+    case trustsAnyDatabase
+
     /// Where to look first: the seed that found it when this was written.
     var likelySeed: UInt64 {
         switch self {
@@ -45,6 +50,7 @@ enum DatabaseSabotage: String, CaseIterable, Sendable {
         case .opensBeforeApplied: 10
         case .forgetsOldAcknowledgements: 656
         case .comparesTooSoon: 75
+        case .waitsForACopyForever, .trustsAnyDatabase: 1
         }
     }
 }

@@ -58,7 +58,7 @@ extension DatabaseWorld {
         guard let agent = agents.randomElement(using: &chance), hasDatabase(agent.index) else { return }
         let index = agent.index
         let life = simulation.nodes[index].life
-        switch chance.below(8) {
+        switch chance.below(9) {
         case 0:
             guard agent.database.isRunning else { return }
             let process = agent.database.process
@@ -92,7 +92,10 @@ extension DatabaseWorld {
                 return
             }
             try carryOut(agent.role.handle(.restart(reason: "another release is installed")), at: index)
-        default: break
+        default:
+            guard simulation.scenario.rebuilds else { return }
+            blackout = chance.below(8) == 0 ? .due : nil
+            try heal()
         }
     }
 
@@ -126,18 +129,6 @@ extension DatabaseWorld {
     }
 
     // MARK: Recovery
-
-    /// What diverged, or may lack something, is replaced by a copy.
-    func heal() throws {
-        for agent in agents where hasDatabase(agent.index) {
-            guard simulation.nodes[agent.index].raft != nil else { continue }
-            switch agent.role.state {
-            case .diverged, .needsProvision:
-                try carryOut(agent.role.handle(.rebuild(reason: "it needs a copy")), at: agent.index)
-            default: break
-            }
-        }
-    }
 
     /// One primary in the leader's term, and everybody has the whole history.
     var isRecovered: Bool {

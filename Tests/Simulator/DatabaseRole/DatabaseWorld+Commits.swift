@@ -141,12 +141,15 @@ extension DatabaseWorld {
         let before = agent.database.committed
         agent.database.acknowledge(through: sequence, flushed: chance.below(3) == 0)
         let released = agent.database.binlog[before..<agent.database.committed]
-        if let last = released.lastIndex(where: { transactions[$0].statement.flushes }) {
+        if let last = released.lastIndex(where: {
+            transactions[$0].statement.flushes || transactions[$0].statement == .renameAccount
+        }) {
             agent.database.flush(through: last + 1)
         }
-        agent.prove()
+        if blackout == nil { agent.prove() }
         for id in released {
             counts.acknowledged += 1
+            confirmed.insert(id)
             guard isCommitted(id) else {
                 throw Violation("I1: database \(index + 1) commits \(describe(id)), which no majority has")
             }
@@ -164,15 +167,16 @@ extension DatabaseWorld {
         let limit = sabotage == .servesUncommitted ? raft.last : raft.committed
         for _ in 0...chance.below(12) {
             guard let found = find(sequence: agent.database.binlog.count + 1, in: index), found.lsn <= limit else {
-                return
+                return cutPowerIfDue()
             }
             guard isCommitted(found.id) else {
                 throw Violation("I2: database \(index + 1) applies \(describe(found.id)), which is not committed")
             }
             let flushes = transactions[found.id].statement.flushes
-            agent.database.apply(found.id, flushed: flushes || chance.below(4) == 0)
-            agent.prove()
+            agent.database.apply(found.id, flushed: flushes || blackout == nil && chance.below(4) == 0)
+            if blackout == nil { agent.prove() }
         }
+        cutPowerIfDue()
         later(.apply(process: process), at: index, within: 3 * millisecond)
     }
 }

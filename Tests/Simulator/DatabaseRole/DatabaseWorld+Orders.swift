@@ -128,6 +128,9 @@ extension DatabaseWorld {
             return .failed(reason: "no server")
         }
         if sabotage == .skipsInspection { return .inspected(.contained) }
+        if agent.isTrusted { acceptAsComplete(index) }
+        let last = position(of: index, through: raft.last)
+        agent.doubt = last.map(agent.database.binlog.contains) ?? true ? .unconfirmedWrites : .unusable
         for (place, id) in agent.database.binlog.enumerated().reversed() {
             guard let found = find(sequence: place + 1, in: index), found.id == id else {
                 return .inspected(.orphans([GTID(domain: 0, server: UInt32(index), sequence: UInt64(place + 1))]))
@@ -217,7 +220,7 @@ extension DatabaseWorld {
             throw Violation("I5: commits wait in database \(index + 1) while it is made a replica")
         }
         agent.database.setHoldsCommits(false)
-        agent.database.isFollowing = true
+        agent.database.follow()
         try checkContained(index)
         later(.apply(process: agent.database.process), at: index, within: millisecond)
     }

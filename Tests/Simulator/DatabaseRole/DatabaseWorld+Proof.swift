@@ -18,7 +18,15 @@ extension DatabaseWorld {
             inDoubt[gtid(id)] = id
         }
         if !changes.isEmpty {
-            guard let repairs = changes.repairs(content.look(for: changes)) else { return false }
+            var found = content.look(for: changes)
+            found.completed = GTIDPosition(agent.database.binlog.prefix(agent.database.applied).suffix(1).map(gtid))
+            let plan = changes.plan(found)
+            guard plan.uncertain.isEmpty else {
+                let isAuthor = plan.uncertain.allSatisfy { $0.server == index + 1 }
+                agent.doubt = isAuthor || sabotage == .trustsAnyDatabase ? .unconfirmedWrites : .missingWrites
+                return false
+            }
+            let repairs = plan.repairs
             for repair in repairs {
                 switch repair {
                 case .apply(let gtid), .prepare(let gtid), .moveSequences(let gtid, _):

@@ -16,6 +16,7 @@ final class DatabaseWorld {
         var restarts = 0
         var abandonedPromotions = 0
         var repeatedChanges = 0
+        var trustedDatabases = 0
     }
 
     unowned let simulation: Simulation
@@ -24,6 +25,9 @@ final class DatabaseWorld {
     var counts = Counts()
     /// Clients go on writing.
     var hasClients = true
+    var blackout: Blackout?
+    /// The transactions whose clients got an OK.
+    var confirmed: Set<Int> = []
 
     private(set) var transactions: [ModelTransaction] = []
     /// Of each batch, by its number.
@@ -111,7 +115,10 @@ final class DatabaseWorld {
 
     func make(server: Int, sequence: Int) -> Int {
         transactions.append(
-            ModelTransaction(server: server, sequence: sequence, statement: statement(at: server)))
+            ModelTransaction(
+                server: server, sequence: sequence, statement: blackout == .due ? .renameAccount : statement(at: server)
+            ))
+        if blackout == .due { blackout = .after(transactions.count - 1) }
         return transactions.count - 1
     }
 

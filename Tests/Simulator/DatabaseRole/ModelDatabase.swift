@@ -24,6 +24,8 @@ struct ModelDatabase {
     private(set) var committed = 0
     /// How many the engine keeps in any crash. An ACKed commit may be lost.
     private(set) var durable = 0
+    /// `gtid_slave_pos`: how many of them it had completed when it last applied one, or began to follow.
+    private(set) var applied = 0
     /// Coordinates in its binlog count from here: a copy's binlog begins anew.
     private(set) var binlogStart = 0
     /// The last ACK since semi-sync was switched on. It counts for what is not written yet, too.
@@ -53,8 +55,16 @@ struct ModelDatabase {
     /// The replica threads apply what the relay served.
     mutating func apply(_ transaction: Int, flushed: Bool) {
         binlog.append(transaction)
-        committed = binlog.count
+        (committed, applied) = (binlog.count, binlog.count)
         if flushed { durable = committed }
+    }
+
+    mutating func follow() { (isFollowing, applied) = (true, committed) }
+
+    /// RESET MASTER: the binlog no longer names the last transactions.
+    mutating func forgetOrphans(keeping count: Int) {
+        binlog.removeLast(binlog.count - count)
+        (binlogStart, committed, durable, applied, unremovable) = (count, count, count, count, [])
     }
 
     /// One ACK releases everything up to it.
@@ -82,6 +92,7 @@ struct ModelDatabase {
         isFollowing = false
         committed = durable + choose(committed - durable)
         durable = committed
+        applied = min(applied, committed)
     }
 
     /// Starts as SLAVE.
@@ -116,6 +127,6 @@ struct ModelDatabase {
         undone = []
         unremovable = []
         committed = transactions.count
-        durable = committed
+        (durable, applied) = (committed, committed)
     }
 }

@@ -247,6 +247,7 @@ extension Simulation {
         guard let node = nodes.randomElement(using: &chance), let replica = node.replica, replica.failure == nil else {
             return
         }
+        guard !replica.hasUnwrittenMetadata else { return }
         let limit = min(replica.raft.committed, replica.entries.durable)
         do throws(WALError) {
             let purged = try replica.entries.purge(through: limit, olderThan: .max)

@@ -52,6 +52,9 @@ extension Simulation {
         try checkSabotagedCommit(at: index)
         for peer in output.pump { try pump(index, to: peer) }
         guard isUp(index, life) else { return }
+        if let write = replica.nextMetadataWrite() {
+            queue.add(.metadata(index, life: life, write), at: time + syncDuration())
+        }
         if output.hasUnwritten {
             try reportAtOnce(index)
             startSync(index)
@@ -123,9 +126,17 @@ extension Simulation {
         let node = nodes[index]
         guard !node.isSyncing else { return }
         node.isSyncing = true
+        queue.add(.sync(index, life: node.life), at: time + syncDuration())
+    }
+
+    private func syncDuration() -> UInt64 {
         let isSlow = !isHealing && chance.below(1_000) < scenario.slowSyncsPerMille
-        let duration = scenario.syncMin + chance.below(isSlow ? 500 * millisecond : scenario.syncSpread)
-        queue.add(.sync(index, life: node.life), at: time + duration)
+        return scenario.syncMin + chance.below(isSlow ? 500 * millisecond : scenario.syncSpread)
+    }
+
+    func finish(_ write: MetadataWrite, at index: Int) throws {
+        guard let output = nodes[index].replica?.written(write, write.run()) else { return }
+        try take(output, at: index)
     }
 
     func sync(_ index: Int) {

@@ -10,6 +10,7 @@ final class Simulation {
         case timer(Int, life: Int)
         case arrival(Int)
         case sync(Int, life: Int)
+        case metadata(Int, life: Int, MetadataWrite)
         case durable(Int, life: Int, DurableNotice)
         case link(Int, life: Int, to: NodeNumber)
         case read(Int, life: Int, to: NodeNumber, AppendRequest)
@@ -105,6 +106,7 @@ final class Simulation {
         case .timer(let index, let life): try timer(index, life)
         case .arrival(let slot): try arrive(slot)
         case .sync(let index, let life): if isUp(index, life) { sync(index) }
+        case .metadata(let index, let life, let write): if isUp(index, life) { try finish(write, at: index) }
         case .durable(let index, let life, let notice): if isUp(index, life) { try durable(notice, at: index) }
         case .link(let index, let life, let peer):
             guard isUp(index, life) else { return }

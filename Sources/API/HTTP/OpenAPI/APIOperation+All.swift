@@ -119,6 +119,12 @@ extension APIOperation {
                 Parameter(name: "id", place: .path, description: "Its `node.id`.", schema: #"{"type":"string"}"#)
             ], body: "Rebuild", needsBody: false, answer: "Member", failures: [404, 409, 413, 415, 503]),
         APIOperation(
+            method: "POST", path: "/cluster/trust-database", need: .administer,
+            summary: "Continue with this node's database although it is in doubt",
+            description:
+                "For when no member has a database that is known to be complete. The others get copies of this one. Answers 409 while another database may be good.",
+            answer: "Member", failures: [409, 503]),
+        APIOperation(
             method: "POST", path: "/cluster/restart-database", need: .administer,
             summary: "Restart this node's database on the release of MariaDB that is installed now",
             description:

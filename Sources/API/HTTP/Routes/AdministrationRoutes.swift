@@ -46,6 +46,11 @@ struct AdministrationRoutes {
                 try await administration.restartDatabase()
             }
         }
+        router.post("/cluster/trust-database") { request, _ in
+            try await change(request, as: Nothing.self) { _ throws(AdministrationError) in
+                try await administration.trustDatabase()
+            }
+        }
         router.post("/certificate/renew") { request, _ in
             try await change(request, as: CertificateRenewalRequest.self) { wish throws(AdministrationError) in
                 try await administration.renewCertificate(wish)

@@ -1,0 +1,80 @@
+import ClusterCore
+import NIOCore
+
+/// The tables whose engine stores rows on another server: FEDERATED and Spider. The leader has sent each write there
+/// already, so a follower must not apply it. The set follows the DDL statements of the log.
+public struct RemoteTables: Sendable {
+    public private(set) var names: Set<TableName>
+
+    private static let engines: Set<String> = ["federated", "federatedx", "spider"]
+
+    public init(_ names: Set<TableName> = []) { self.names = names }
+
+    /// Takes in the next transaction of the log.
+    /// - Returns: whether it truncates a remote table.
+    public mutating func update(with events: ByteBuffer) -> Bool {
+        guard let event = LoggedDefinition.event(in: events), let query = QueryEvent(event), query.error == 0,
+            let change = LoggedChange(events)
+        else { return false }
+        if case .schemaDropped(let schema) = change { names = names.filter { $0.schema != schema } }
+        guard case .tablesDefined(let tables) = change, let table = tables.first else { return false }
+
+        let text = event.readableBytesView[query.textIndex...].dropLast(BinlogEventHeader.checksumBytes)
+        var words = SQLWords(text, sqlMode: query.sqlMode)
+        switch words.next() {
+        case "truncate": return names.contains(table)
+        case "drop": names.subtract(tables)
+        case "rename":
+            // `a TO b, c TO d`, in which TO counts as a name.
+            for start in stride(from: 0, to: tables.count - 2, by: 3) { moveName(tables[start], to: tables[start + 2]) }
+        default: define(table, &words, schema: query.schema)
+        }
+        return false
+    }
+
+    /// Reads the rest of CREATE TABLE or ALTER TABLE.
+    private mutating func define(_ table: TableName, _ words: inout SQLWords, schema: String) {
+        var table = table
+        var keepsExisting = false
+        while let word = words.next(passing: true) {
+            var isRemote: Bool?
+            switch word {
+            case "not" where words.next(is: "exists"): keepsExisting = true
+            case "engine":
+                // Without the sign, it may be the name of a column.
+                let isOption = words.pass("=" as Unicode.Scalar)
+                var ahead = words
+                let isKnown = ahead.name().map { Self.engines.contains($0.lowercased()) } ?? false
+                if isOption || isKnown { isRemote = isKnown }
+            case "like": if let model = words.tableName(in: schema), names.contains(model) { isRemote = true }
+            case "rename" where !["column", "index", "key"].contains(where: { words.next(is: $0) }):
+                _ = words.next(is: "to") || words.next(is: "as")
+                guard let name = words.tableName(in: schema) else { continue }
+                moveName(table, to: name)
+                table = name
+            default: continue
+            }
+            // CREATE TABLE IF NOT EXISTS is logged even if the table exists, and a wrong name here would lose its rows.
+            if isRemote == true, !keepsExisting { names.insert(table) }
+            if isRemote == false, !keepsExisting { names.remove(table) }
+        }
+    }
+
+    private mutating func moveName(_ table: TableName, to name: TableName) {
+        if names.remove(table) != nil { names.insert(name) } else { names.remove(name) }
+    }
+}
+
+extension SQLWords {
+    fileprivate mutating func next(is word: String) -> Bool {
+        let before = index
+        pass(word)
+        return index != before
+    }
+
+    fileprivate mutating func tableName(in schema: String) -> TableName? {
+        guard let first = name() else { return nil }
+        guard pass("." as Unicode.Scalar), let second = name() else { return TableName(schema: schema, name: first) }
+        return TableName(schema: first, name: second)
+    }
+}

@@ -1,0 +1,77 @@
+import Foundation
+import Glibc
+import Synchronization
+
+/// Writes and syncs one block in a directory every second, on a thread of its own. A server whose disk hangs still
+/// answers queries, and an idle one writes nothing, so only a probe shows that the disk works.
+public final class DiskProbe: Sendable {
+    public struct Sample: Sendable {
+        /// The number of the write in flight; nil between two writes.
+        public var inFlight: UInt64?
+        /// The I/O error of the last write.
+        public var failure: String?
+        public var device: BlockDevice?
+    }
+
+    public let directory: String
+    private let state = Mutex((sample: Sample(), isStopped: false))
+
+    public init(directory: String) {
+        self.directory = directory
+        let thread = Thread { self.run() }
+        thread.name = "disk-probe"
+        thread.start()
+    }
+
+    public var sample: Sample { state.withLock { $0.sample } }
+
+    public func stop() { state.withLock { $0.isStopped = true } }
+
+    private func run() {
+        var file: CInt = -1
+        var number: UInt64 = 0
+        while !state.withLock({ $0.isStopped }) {
+            number += 1
+            state.withLock { $0.sample.inFlight = number }
+            if file < 0 { file = openUnnamedFile() }
+            let block = [UInt8](repeating: UInt8(truncatingIfNeeded: number), count: 512)
+            let works = file >= 0 && pwrite(file, block, block.count, 0) == block.count && fdatasync(file) == 0
+            // A full disk is found by its free space, and a directory that is missing may be installed soon.
+            let failure = !works && [EIO, EROFS].contains(errno) ? String(cString: strerror(errno)) : nil
+            state.withLock { ($0.sample.inFlight, $0.sample.failure) = (nil, failure) }
+            sleep(1)
+        }
+        if file >= 0 { close(file) }
+    }
+
+    private func openUnnamedFile() -> CInt {
+        let device = BlockDevice(of: directory)
+        state.withLock { $0.sample.device = device }
+        let path = "\(directory)/.wolfscale-probe"
+        let file = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0o600)
+        if file >= 0 { unlink(path) }
+        return file
+    }
+}
+
+/// The device under a file system, whose counters show whether it completes writes.
+public struct BlockDevice: Sendable {
+    private let statistics: String
+
+    /// Nil for file systems without a device of their own, such as NFS, Btrfs and ZFS. May block.
+    public init?(of path: String) {
+        var status = stat()
+        guard stat(path, &status) == 0 else { return nil }
+        let number = UInt64(status.st_dev)
+        let major = (number >> 8) & 0xFFF
+        let minor = (number & 0xFF) | ((number >> 12) & 0xFFF_FF00)
+        statistics = "/sys/dev/block/\(major):\(minor)/stat"
+        guard writtenBytes != nil else { return nil }
+    }
+
+    /// Of completed writes, since the host started. Never waits for the device.
+    public var writtenBytes: UInt64? {
+        guard let text = try? String(contentsOfFile: statistics, encoding: .utf8) else { return nil }
+        return text.split(separator: " ").dropFirst(6).first.flatMap { UInt64($0) }.map { $0 &* 512 }
+    }
+}

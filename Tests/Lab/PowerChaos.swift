@@ -1,0 +1,89 @@
+import ArgumentParser
+import ClusterCore
+import Foundation
+import LabSupport
+
+struct PowerChaos: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "chaos-power",
+        abstract:
+            "Power cuts and hung disks under load. Nothing confirmed may be lost, and all members must end equal without help."
+    )
+
+    @Option(help: "How many faults.") var faults = 24
+    @Option(help: "Repeats a run.") var seed: UInt64 = UInt64.random(in: 0 ... .max)
+    @Option(help: "Only these faults, separated by commas.") var only: String?
+    @Option(help: "Microseconds that a client rests after a statement.") var rest: UInt32 = 30_000
+
+    func run() throws {
+        guard PowerDisk.isAvailable else { throw ValidationError("this needs root and loop devices") }
+        progress("seed \(seed)")
+        var generator = SplitMix64(seed: seed)
+        let kinds = try only?.split(separator: ",").map { name in
+            guard let fault = PowerFault(rawValue: String(name)) else {
+                throw ValidationError(
+                    "no fault \(name); there are \(PowerFault.allCases.map(\.rawValue).joined(separator: ", "))")
+            }
+            return fault
+        }
+        var plan: [PowerFault] = []
+        while plan.count < faults { plan += kinds ?? PowerFault.round.shuffled(using: &generator) }
+
+        var lab = try PowerLab(seed: seed)
+        progress("folder \(lab.cluster.folder)")
+        var failed = true
+        defer { lab.remove(keepingLogs: failed) }
+        let cluster = lab.cluster
+        try lab.start()
+        try Workload.prepare(cluster)
+        try DefinitionLoad.prepare(cluster)
+        let (rows, definitions) = (
+            Workload(cluster: cluster, clients: 3, route: .proxies, restMicroseconds: rest),
+            DefinitionLoad(cluster: cluster, throughProxy: true)
+        )
+        let schemas = SchemaLoad(cluster: cluster)
+        rows.start()
+        definitions.start(clients: 1, restMicroseconds: rest * 4)
+        schemas.start(restMicroseconds: rest * 2)
+
+        func check(_ node: LabNode) throws -> Workload.Verdict {
+            let verdict = try rows.check(node)
+            let missing = try definitions.missing(at: node) + schemas.missing(at: node)
+            guard verdict.isClean, missing.isEmpty else {
+                throw ValidationError("\(node.id), seed \(seed): \(verdict); missing: \(missing.prefix(5))")
+            }
+            return verdict
+        }
+        func awaitWrites() throws {
+            let (writes, statements) = (rows.acknowledgedCount, schemas.confirmedCount)
+            try Lab.eventually("writes continue") {
+                rows.acknowledgedCount > writes + 20 && schemas.confirmedCount > statements
+            }
+        }
+
+        for (index, fault) in plan.prefix(faults).enumerated() {
+            try awaitWrites()
+            let mark = Workload.now
+            progress("\(Date().formatted(.iso8601)) \(fault.rawValue)")
+            try lab.inflict(fault)
+            try awaitWrites()
+            let pause = Int(rows.longestGap(since: mark) * 1_000)
+            let verdict = try check(cluster.waitUntilWritable())
+            printLine("\(index + 1)/\(faults) \(fault.rawValue): writes paused \(pause) ms; \(verdict)")
+            // A later copy would hide a difference.
+            if index % 5 == 4 { try lab.verify() }
+        }
+        rows.stop()
+        definitions.stop()
+        schemas.stop()
+        try cluster.waitUntilComplete()
+        try cluster.requireEqual()
+        try DefinitionLoad.requireEqual(cluster)
+        try lab.verify()
+        let verdicts = try cluster.nodes.map(check)
+        failed = false
+        printLine(
+            "\(faults) faults, seed \(seed): \(verdicts[0]); \(definitions.confirmedCount + schemas.confirmedCount) DDL statements; all nodes equal"
+        )
+    }
+}
