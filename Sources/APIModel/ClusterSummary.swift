@@ -109,7 +109,7 @@ extension MemberStatus {
     var keepsLog: Bool {
         switch state {
         case .active, .lagging: isHealthy
-        case .syncing, .diverged, .rebuilding, .stalled, .repairing: true
+        case .syncing, .diverged, .rebuilding, .stalled, .repairing: condition?.logStalled != true
         case .joining, .offline, .needsProvision: false
         }
     }

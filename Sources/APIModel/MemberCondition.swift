@@ -10,12 +10,22 @@ public struct MemberCondition: Sendable, Hashable, Codable {
     @OrNull public var advice: String?
     /// The database works, and has no room for more clients; missing otherwise.
     public var full: Bool?
+    /// The disk of its log hangs or fails, so it confirms no writes; missing otherwise.
+    public var logStalled: Bool?
+
+    enum CodingKeys: String, CodingKey {
+        case since, reason, action, advice, full
+        case logStalled = "log_stalled"
+    }
 
     /// The reason of an ordinary start begins with this.
     public static let starting = "the database is starting"
 
-    public init(since: String, reason: String, action: String?, advice: String?, full: Bool? = nil) {
+    public init(
+        since: String, reason: String, action: String?, advice: String?, full: Bool? = nil, logStalled: Bool? = nil
+    ) {
         self.full = full
+        self.logStalled = logStalled
         self.since = since
         self.reason = reason
         self.action = action

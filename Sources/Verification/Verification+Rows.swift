@@ -30,22 +30,21 @@ extension Verification {
             try await compare(tables.tables.filter(differing.allows), share: share, &batch, checks)
         }
         try await collect(&batch, checks)
-        try requireNoDamage(only: only)
+        if let damage = damageReport(only: only) { throw AgentError(damage) }
         if let only, !found {
             throw AgentError(status.skipped.first ?? "there is no table \(only); write SCHEMA.TABLE")
         }
     }
 
-    /// A follower finds its damage when it computes the checksums, and is then missing from the answers.
-    func requireNoDamage(only: String?) throws(AgentError) {
+    /// Names what each member cannot read; nil if nothing. A follower finds its damage when it computes the checksums.
+    func damageReport(only: String?) -> String? {
         let lines = context.consensus.raft.membership.members.flatMap { member in
             let objects = context.report(of: member.number)?.damaged ?? []
             return objects.filter { only == nil || $0 == only }.map { "\(member.id) cannot read \($0)" }
         }
-        guard !lines.isEmpty else { return }
-        throw AgentError(
-            lines.joined(separator: "; ")
-                + ". A member gets a copy automatically if another one is intact; see `wolfscale status`")
+        guard !lines.isEmpty else { return nil }
+        return lines.joined(separator: "; ")
+            + ". A member gets a copy automatically if another one is intact; see `wolfscale status`"
     }
 
     /// The tables of one range are looked up together.

@@ -53,7 +53,8 @@ package final class Verification: RowComparison {
         accounts.run()
         if work == nil, driver.isPrimary, status.table != nil {
             status.table = nil
-            status.failure = "the leader changed during the comparison; begin it again"
+            // Damage that a comparison finds on the leader causes a switchover.
+            status.failure = damageReport(only: nil) ?? "the leader changed during the comparison; begin it again"
         }
         if !driver.isPrimary { suspects = [:] }
         if work == nil, !context.pause.isOn, let table = suspects.first(where: { $0.value <= .now })?.key,
@@ -135,9 +136,7 @@ package final class Verification: RowComparison {
             } catch {
                 // Another comparison has taken this one's place, or the agent stops. A cancelled SQL call throws an SQLError.
                 guard !Task.isCancelled else { return }
-                status.failure = "\(error)"
-                // Damage also causes a switchover, which may have ended the comparison.
-                do throws(AgentError) { try requireNoDamage(only: table) } catch { status.failure = "\(error)" }
+                status.failure = damageReport(only: table) ?? "\(error)"
                 failedAt = Date()
                 if status.differs { status.differedAt = Date().formatted(.iso8601) }
                 context.logger.warning("the comparison of the members' rows was given up: \(error)")

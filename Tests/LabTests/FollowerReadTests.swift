@@ -16,8 +16,8 @@ extension LabTests {
         private func prepare(_ cluster: LabCluster) throws -> (leader: LabNode, follower: LabNode) {
             let (leader, follower) = (try cluster.leader(), try cluster.followers()[0])
             let session = try leader.client()
-            try session.query("CREATE FUNCTION port() RETURNS INT DETERMINISTIC RETURN @@port")
-            try session.query("CREATE VIEW here AS SELECT port() AS port")
+            try session.query("CREATE FUNCTION own_port() RETURNS INT DETERMINISTIC RETURN @@port")
+            try session.query("CREATE VIEW here AS SELECT own_port() AS port")
             try session.query("CREATE TABLE item (id INT PRIMARY KEY)")
             try Lab.eventually("the follower answers") { try answeringPort(follower) == follower.databasePort }
             return (leader, follower)

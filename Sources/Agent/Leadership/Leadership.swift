@@ -73,7 +73,10 @@ final class Leadership: NodePart {
     /// The voter to hand leadership to: the most caught-up one whose database could serve. Nil leaves it to Raft.
     var successor: NodeNumber? {
         consensus.raft.peers
-            .filter { $0.votes && $0.state == .replicate && context.reports[$0.peer]?.content.database == .replica }
+            .filter {
+                $0.votes && $0.state == .replicate && $0.mayLead != false
+                    && context.reports[$0.peer]?.content.database == .replica
+            }
             .max { (applied(by: $0.peer), $0.match) < (applied(by: $1.peer), $1.match) }?.peer
     }
 

@@ -115,7 +115,7 @@ extension Node {
         return MemberCondition(
             since: (problemSince?.since ?? Date()).formatted(.iso8601), reason: problem.reason,
             action: problem.action,
-            advice: problem.advice, full: problem.refusesClients)
+            advice: problem.advice, full: problem.refusesClients, logStalled: context.logDisk.fault == nil ? nil : true)
     }
 
     private func findProblem() -> MemberProblem? {

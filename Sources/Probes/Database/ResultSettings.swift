@@ -7,11 +7,13 @@ public struct ResultSettings: Sendable, Hashable {
     public init(_ values: [String: String]) { self.values = values }
 
     private static let variables = [
-        "block_encryption_mode", "character_set_server", "collation_server", "default_regex_flags",
+        "character_set_server", "collation_server", "default_regex_flags",
         "default_week_format", "div_precision_increment", "group_concat_max_len", "init_connect", "lc_time_names",
         "lower_case_table_names", "max_recursive_iterations", "max_sort_length", "old_mode", "sql_auto_is_null",
         "sql_mode", "sql_select_limit", "tx_isolation",
     ]
+
+    private static let unknownVariable: UInt32 = 1193
 
     /// Time zones are compared by their offsets at these times, because `SYSTEM` means another zone on each host.
     private static let times = ["2005-03-30", "2025-01-15", "2025-03-20", "2025-07-15"]
@@ -20,12 +22,17 @@ public struct ResultSettings: Sendable, Hashable {
         let offsets = times.map { "TIMESTAMPDIFF(MINUTE, '\($0)', CONVERT_TZ('\($0)', '+00:00', @@global.time_zone))" }
         return "SELECT " + variables.map { "@@global.\($0) AS \($0), " }.joined()
             + "/*M!110201 @@global.character_set_collations AS character_set_collations, */ "
+            + "/*M!110201 @@global.block_encryption_mode AS block_encryption_mode, */ "
             + "CONCAT_WS(',', \(offsets.joined(separator: ", "))) AS time_zone"
     }()
 
-    /// Blocks, but never behind a commit.
-    public static func read(_ session: SQLSession) throws(SQLError) -> ResultSettings {
-        var values = try session.query(query).dictionaries.first ?? [:]
+    /// Nil for a release that lacks one of the variables. Blocks, but never behind a commit.
+    public static func read(_ session: SQLSession) throws(SQLError) -> ResultSettings? {
+        var values: [String: String]
+        do throws(SQLError) { values = try session.query(query).dictionaries.first ?? [:] } catch {
+            guard error.errno == unknownVariable else { throw error }
+            return nil
+        }
         values["time_zone"] = values["time_zone"].map(describeZone)
         return ResultSettings(values)
     }
