@@ -110,7 +110,10 @@ import Testing
         script.on(Script.leader(2, noOp: 10))
         for _ in 0..<steps { script.finish() }
         script.on(Script.follower(3))
-        #expect(script.orders.last == (steps < 2 ? .inspect : .kill), "after \(steps) steps")
+        // At the first step it is still a replica, and goes on applying.
+        let expected: DatabaseAction = steps == 0 ? .awaitApplied(through: LSN(10)) : steps == 1 ? .inspect : .kill
+        #expect(script.orders.last == expected, "after \(steps) steps")
+        #expect((script.role.state == .replica) == (steps == 0))
     }
 
     /// I4, I5

@@ -86,6 +86,7 @@ final class ServedDatabase: Served, Leadable, NodePart {
         if let lsn = consensus.raft.divergedAt {
             driver.handle(.logDiverged(reason: "the cluster went on without this node, from entry \(lsn) on"))
         }
+        if driver.role.state == .replica, consensus.raft.isSettled { driver.records.flags.remove(.hasAbandonedWrites) }
         earlyStart.run()
         rebuild.runIfNeeded()
         verification.run()

@@ -27,8 +27,8 @@ package final class SchemaFiles: Sendable {
                 let paths = isNew(folder) ? unsyncedFiles(in: folder) + [folder] : [folder + "/db.opt"]
                 for path in paths where isNew(path) {
                     do { try DurableFile.sync(path) } catch {
-                        // Another statement may have dropped it.
-                        if access(path, F_OK) == 0 { throw error }
+                        // Another statement may have dropped it, and what the agent may not read is not the server's.
+                        if access(path, R_OK) == 0 { throw error }
                     }
                 }
             }
@@ -78,11 +78,11 @@ package final class SchemaFiles: Sendable {
         return Int64(time.tv_sec) * 1_000_000_000 + Int64(time.tv_nsec)
     }
 
-    /// -1 if the file is missing.
+    /// -1 unless it is a regular file or a directory.
     private static func changeTime(of path: String) -> Int64 {
         var status = stat()
-        return stat(path, &status) == 0
-            ? Int64(status.st_ctim.tv_sec) * 1_000_000_000 + Int64(status.st_ctim.tv_nsec) : -1
+        guard stat(path, &status) == 0, [S_IFREG, S_IFDIR].contains(status.st_mode & S_IFMT) else { return -1 }
+        return Int64(status.st_ctim.tv_sec) * 1_000_000_000 + Int64(status.st_ctim.tv_nsec)
     }
 
     /// Some file systems keep the length of a file that was never written, and fill it with zeros.

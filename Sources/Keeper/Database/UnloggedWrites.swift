@@ -13,7 +13,7 @@ struct UnloggedWrites: Sendable {
 
     func suspect() throws {
         try DurableFile.write(
-            "The database may hold writes that are in no binary log. See docs/recover.md.\n", to: marker)
+            "The database may hold writes that are in no binary log.\n", to: marker)
     }
 
     func clear() throws { try DurableFile.remove(marker) }
