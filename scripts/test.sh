@@ -171,6 +171,12 @@ root_job() {
 }
 
 faults() {
+    if [ "$(id -u)" = 0 ] && losetup --find >/dev/null 2>&1; then
+        chaos "power cuts and hung disks" scripts/chaos.sh --power --faults 4 \
+            --only allCut,leaderDiskHangs,cutDuringCopy,twoCut
+    else
+        record skipped "power cuts and hung disks" "needs root and loop devices, for power cuts"
+    fi
     # On the disk, so that kills also hit servers that are waiting for a sync.
     root_job "faults under load" env -u WOLFSCALE_LAB_DIR scripts/chaos.sh --no-build --seed "$seed" --faults 17
     chaos "faults and administrators' mistakes" scripts/chaos.sh --acts --faults 16

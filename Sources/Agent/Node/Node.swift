@@ -108,7 +108,6 @@ final class Node: NodePart {
         context.administration.promoteLearners()
         primarySite.moveVotes()
         address.update()
-
         context.logDisk.check(work: consensus.log.durable)
         flow.update(context.reports, now: Consensus.now)
         leadership.refresh()

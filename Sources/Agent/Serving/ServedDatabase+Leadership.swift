@@ -77,5 +77,4 @@ extension ServedDatabase {
         context.record("resigned", reason)
         driver.handle(.stepDown(target: next))
     }
-
 }

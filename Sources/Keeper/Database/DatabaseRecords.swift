@@ -6,7 +6,6 @@ import NodeRuntime
 /// What the agent must still know of its database after a restart.
 @NodeLoop
 package final class DatabaseRecords {
-
     private let history: History
     private let logger: Logger
     private var applied = AppliedPosition()
@@ -45,7 +44,6 @@ package final class DatabaseRecords {
     private static let halfFilledKey = "half_filled_tables"
 
     init(_ store: StateStore, _ history: History, logger: Logger) {
-
         self.history = history
         self.logger = logger
         applied = read("cannot read how far the database had come") { try store.loadApplied() } ?? AppliedPosition()

@@ -141,11 +141,11 @@ extension Configuration {
         return secret
     }
 
-    /// What is worth a line at the start although nothing is wrong.
     /// How long a disk or a commit may make no progress before it counts as stalled. Whoever sets long election timeouts
     /// expects long pauses.
     package var stallLimit: Duration { max(.seconds(5), .milliseconds(cluster.electionTimeoutMinMs)) }
 
+    /// What is worth a line at the start although nothing is wrong.
     package var warnings: [String] {
         var warnings: [String] = []
         if let bind = PeerAddress(node.bindAddress), tls.required, !usesTLS, bind.isWildcard {

@@ -20,7 +20,6 @@ package final class RemovedMembers {
     private static let key = "removals"
 
     private let history: History
-
     private var book = Book()
 
     init(store: StateStore, history: History, logger: Logger) {

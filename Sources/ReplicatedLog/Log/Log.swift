@@ -126,8 +126,8 @@ public final class Log: Sendable {
     /// Lets the writer see what was appended with `wakes: false`.
     public func wake() { monitor.wakeAll() }
 
-    /// Writes and syncs what was appended with `wakes: false` on the calling thread, which takes as long as the disk does, and saves
-    /// two changes of thread. Else, when the log's own thread is at work or more than `bytesMax` waits, that thread does it.
+    /// Writes and syncs what was appended with `wakes: false` on the calling thread, as a simulation must. If the log's own
+    /// thread is at work, or more than `bytesMax` waits, that thread does it.
     ///
     /// - Returns: the notice, which `onDurable` does not get then; nil when the log's thread does it.
     public func writeHere(bytesMax: Int) -> DurableNotice? {
