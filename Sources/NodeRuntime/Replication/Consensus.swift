@@ -35,6 +35,7 @@ package final class Consensus {
     /// Called with every tick of Raft's clock.
     package var onTick: (@NodeLoop () -> Void)?
     private var commitPushArmed = false
+    var appendTime = AppendTimeLookup()
     private let metadataQueue = DispatchQueue(label: "log-metadata")
     /// ``mayConfirm`` as of the last tick.
     private var couldConfirm = false

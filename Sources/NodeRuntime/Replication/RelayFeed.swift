@@ -75,21 +75,26 @@ final class RelayFeed {
         if sent { session.flush() }
     }
 
-    /// Whether a large transaction begins at `next` of which the last fragment is not committed. Looks at what was committed since
-    /// the last call, by its headers alone.
+    /// Whether a large transaction begins at `next` whose last fragment is not known to be committed.
     private func awaitsFragments() -> Bool {
-        guard var run, run.first == next, !run.isDecided else { return false }
-        do {
-            try run.scan(log, through: committed)
-            self.run = run
-            return !run.isDecided
-        } catch {
-            failed(error)
-            next = nil
-            return true
-        }
+        guard let run, run.first == next, !run.isDecided else { return false }
+        scan(run)
+        return true
     }
 
+    /// Reads the headers of what was committed since the last scan.
+    private func scan(_ run: FragmentRun) {
+        guard run.scanned < committed else { return }
+        let (log, through) = (log, committed)
+        offLoop({
+            var run = run
+            try run.scan(log, through: through)
+            return run
+        }) { feed, run in
+            feed.run = run
+            if run.isDecided || feed.committed > through { feed.advance(committed: feed.committed) }
+        }
+    }
     private func readFromDisk(from lsn: LSN) {
         diskReads += 1
         let log = log
@@ -120,7 +125,7 @@ final class RelayFeed {
                     send(entry)
                 }
             case .fragmentFirst:
-                guard try knowsFate(of: batch) else { return false }
+                guard knowsFate(of: batch) else { return false }
                 try serveFragment(batch)
             case .fragmentMiddle, .fragmentLast:
                 try serveFragment(batch)
@@ -152,14 +157,12 @@ final class RelayFeed {
     }
 
     /// Whether the run that begins with `batch` is known to end in its last fragment, or to have been given up.
-    private func knowsFate(of batch: Batch) throws -> Bool {
+    private func knowsFate(of batch: Batch) -> Bool {
         if run?.first != batch.first { run = FragmentRun(first: batch.first) }
-        guard var run else { return false }
-        if !run.isDecided { try run.scan(log, through: committed) }
-        self.run = run
-        return run.isDecided
+        guard let run, !run.isDecided else { return true }
+        scan(run)
+        return false
     }
-
     private func offLoop<T: Sendable>(
         _ work: @escaping @Sendable () throws -> T, then: @escaping @NodeLoop @Sendable (RelayFeed, T) -> Void
     ) {
