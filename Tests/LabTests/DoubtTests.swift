@@ -17,6 +17,7 @@ extension LabTests {
                 let session = try cluster.leader().administrator()
                 for statement in [
                     "CREATE USER a", "CREATE ROLE reader", "GRANT reader TO a", "RENAME USER a TO b", "CREATE USER a",
+                    "CREATE USER c", "GRANT reader TO c",
                 ] {
                     try session.query(statement)
                 }
@@ -79,6 +80,16 @@ extension LabTests {
                 try node.start(.again)
                 try cluster.waitUntilWritable().client().query("INSERT INTO unconfirmed VALUES (1)")
                 #expect(cluster.tail(node, lines: .max).contains("counts as complete"))
+
+                // The log lacks the statement, so a new member cannot get there by the log alone.
+                try cluster.waitUntilWritable().client().query("DELETE FROM unconfirmed")
+                let joiner = try cluster.addNode()
+                try joiner.start(.join(node.address))
+                try Lab.eventually("the new member gets a copy") {
+                    cluster.tail(joiner, lines: .max).contains("is not a copy of it")
+                }
+                try cluster.waitUntilComplete()
+                try cluster.requireEqual()
             }
         }
 

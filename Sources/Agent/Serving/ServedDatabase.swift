@@ -87,6 +87,7 @@ final class ServedDatabase: Served, Leadable, NodePart {
             driver.handle(.logDiverged(reason: "the cluster went on without this node, from entry \(lsn) on"))
         }
         if driver.role.state == .replica, consensus.raft.isSettled { driver.records.flags.remove(.hasAbandonedWrites) }
+        driver.inspectIfOutdated()
         earlyStart.run()
         rebuild.runIfNeeded()
         verification.run()
@@ -170,6 +171,7 @@ final class ServedDatabase: Served, Leadable, NodePart {
         report.sql = configuration.advertisedSQL
         (report.stoppedAt, report.rebuild, report.copiedAt) = (driver.differsAt, rebuild.progress, rebuild.copiedAt)
         report.doubt = driver.doubt
+        report.trustedAt = driver.records.trustedAt.flatMap { $0 <= consensus.raft.committed ? $0 : nil }
         let damaged = driver.damages.all.map(\.object)
         report.damaged = damaged.isEmpty ? nil : damaged
         report.waitsForLock = driver.monitor?.waitsForLock
@@ -184,6 +186,7 @@ final class ServedDatabase: Served, Leadable, NodePart {
         guard fromLeader else { return }
         driver.monitor?.leadersPlugins = report.plugins ?? []
         verification.heard(report.verification)
+        if let lsn = report.trustedAt, configuration.database.managed { driver.records.learn(trustedAt: lsn) }
         if let disabled = report.disabledEvents { driver.records.remember(disabledEvents: disabled) }
     }
 

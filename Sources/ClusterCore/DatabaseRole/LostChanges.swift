@@ -5,7 +5,7 @@
 public enum LoggedChange: Hashable, Sendable {
     /// Accounts, roles and grants.
     case account
-    /// `RENAME USER`: nobody can tell whether it was done. `CREATE ROLE`: whoever runs it administers the role.
+    /// `RENAME USER`: nobody can tell whether it was done. `CREATE ROLE` and grants of roles: they depend on who runs them.
     case accountUncertain
     /// A procedure, a function or a package.
     case routine(schema: String)

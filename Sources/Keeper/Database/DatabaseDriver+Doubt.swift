@@ -32,6 +32,13 @@ extension DatabaseDriver {
         handle(.trusted)
     }
 
+    /// A restart makes the inspection find that a running replica needs a copy.
+    package func inspectIfOutdated() {
+        if role.state == .replica, records.flags.contains(.predatesTrust) { handle(.restart(reason: Self.outdated)) }
+    }
+
+    static let outdated =
+        "the cluster has continued with a database that was in doubt, and this one is not a copy of it"
     /// Removes every reason for doubt, so that the inspection succeeds.
     func acceptAsComplete() async throws {
         let control = try requireControl()
@@ -41,6 +48,8 @@ extension DatabaseDriver {
             try await control.setPosition(position(through: consensus.raft.committed))
         }
         (channelMark, records.ddlCheckpoint) = (nil, nil)
+        records.flags.remove(.predatesTrust)
+        records.trustedAt = consensus.raft.committed
         _ = try await recoverLostChanges(isTrusted: true)
         try await threads.runIfActive { [unlogged] in try unlogged.clear() }
         (binlogFailure, mayLackChanges, isTrusted) = (nil, false, false)

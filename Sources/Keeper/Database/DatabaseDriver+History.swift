@@ -19,6 +19,7 @@ extension DatabaseDriver {
             return try await inspectOwnTransactions(gtids) ?? found
         }
         guard case .contained = found else { return found }
+        if records.flags.contains(.predatesTrust) { return needsCopy(.missingWrites, Self.outdated) }
         if let binlogFailure { return needsCopy(.unconfirmedWrites, binlogFailure.reason) }
         if let skipped = try await skippedTransaction() {
             return needsCopy(.missingWrites, "somebody made its replica channel skip transactions, \(skipped) first")
@@ -29,7 +30,8 @@ extension DatabaseDriver {
                 "it was killed as the leader right after a DDL statement that MariaDB may not have logged (\(trace))")
         }
         if let doubt = try await recoverLostChanges() { return doubt }
-        (records.flags, records.ddlCheckpoint) = ([], nil)
+        records.flags.formIntersection([.predatesTrust])
+        records.ddlCheckpoint = nil
         comparedThrough = end.map { ($0, comparedState.position) }
         return found
     }

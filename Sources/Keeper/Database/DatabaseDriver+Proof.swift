@@ -45,7 +45,17 @@ extension DatabaseDriver {
             let replay = LogReplay(
                 server: server.administration, log: consensus.log, places: doubt.places,
                 directory: settings.orphanDirectory + ".repeated")
-            do { try await threads.runIfActive { try replay.run(repairs) } } catch let error as SQLError {
+            do {
+                if isTrusted {
+                    for error in try await threads.runIfActive({ try replay.runWhatIsPossible(repairs) }) {
+                        logger.critical(
+                            "a confirmed change may be missing, and cannot be repeated: \(ServerMessage.withoutLiterals(error.message))"
+                        )
+                    }
+                } else {
+                    try await threads.runIfActive { try replay.run(repairs) }
+                }
+            } catch let error as SQLError {
                 guard error.kind == .server else { throw error }
                 try await dropHalfFilledTables()
                 return needsCopy(

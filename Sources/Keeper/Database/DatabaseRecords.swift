@@ -23,6 +23,8 @@ package final class DatabaseRecords {
         case isBlank
         /// The log was cut because the cluster went on without this node, and the database may still hold those writes.
         case hasAbandonedWrites
+        /// The database is older than ``DatabaseRecords/trustedAt``, so the log does not lead it to the cluster's content.
+        case predatesTrust
     }
 
     /// Cleared when the database is found to match the log, or is replaced.
@@ -36,6 +38,10 @@ package final class DatabaseRecords {
     /// ``DamageList/replacedFor``
     var replacedForDamage: [String: Date] = [:] { didSet { save(replacedForDamage, as: Self.damageKey) } }
 
+    /// The entry at which the cluster last continued with a database that was in doubt, and may have differed from the log.
+    package var trustedAt: LSN? { didSet { if trustedAt != oldValue { save(trustedAt, as: Self.trustKey) } } }
+
+    private static let trustKey = "trusted_at"
     private static let checkpointKey = "ddl_checkpoint"
     private static let flagsKey = "database_flags"
     private static let damageKey = "replaced_for_damage"
@@ -61,6 +67,7 @@ package final class DatabaseRecords {
         ddlCheckpoint = read("cannot read the last DDL checkpoint") {
             try store.load(DDLCheckpoint.self, Self.checkpointKey)
         }
+        trustedAt = read("cannot read when a database was last trusted") { try store.load(LSN.self, Self.trustKey) }
         flags = read("cannot read the flags of the database") { try store.load(Set<Flag>.self, Self.flagsKey) } ?? []
         replacedForDamage =
             read("cannot read which damage was repaired") { try store.load([String: Date].self, Self.damageKey) } ?? [:]
@@ -90,6 +97,12 @@ package final class DatabaseRecords {
         await drain()
     }
 
+    /// Takes in the leader's ``trustedAt``.
+    package func learn(trustedAt lsn: LSN) {
+        guard lsn > trustedAt ?? .zero else { return }
+        if applied.lsn <= lsn { flags.insert(.predatesTrust) }
+        trustedAt = lsn
+    }
     /// Returns when all changes are on disk.
     func drain() async { await history.drain() }
 

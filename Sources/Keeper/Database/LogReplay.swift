@@ -24,6 +24,16 @@ struct LogReplay: Sendable {
         var tables: Set<TableName>?
     }
 
+    /// Runs each repair by itself, and continues after one that the server refuses. Blocks.
+    ///
+    /// - Returns: the refusals.
+    func runWhatIsPossible(_ repairs: [LostChanges.Repair]) throws -> [SQLError] {
+        try repairs.compactMap { repair in
+            do { try run([repair]) } catch let error as SQLError where error.kind == .server { return error }
+            return nil
+        }
+    }
+
     /// Blocks.
     func run(_ repairs: [LostChanges.Repair]) throws {
         var group: [Part] = []

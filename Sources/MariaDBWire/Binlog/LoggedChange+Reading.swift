@@ -84,7 +84,8 @@ extension LoggedChange {
             let commits = words.next() == "commit"
             let branch = text[words.index...].drop { $0 == UInt8(ascii: " ") }
             self = .branchEnded(String(decoding: branch, as: UTF8.self), commits: commits)
-        case "grant", "revoke", "set": self = .account
+        case "grant", "revoke": self = Self.isAboutPrivileges(&words) ? .account : .accountUncertain
+        case "set": self = .account
         case "truncate":
             words.pass("table")
             self = .tablesDefined(Self.names(&words, in: schema))
@@ -114,6 +115,16 @@ extension LoggedChange {
         }
     }
 
+    /// False for a role and for PROXY. Only their administrators may grant them, so the agent cannot repeat the statement.
+    private static func isAboutPrivileges(_ words: inout SQLWords) -> Bool {
+        var word = words.next(passing: true)
+        if word == "proxy" { return false }
+        while let current = word, current != "to", current != "from" {
+            if current == "on" || current == "all" { return true }
+            word = words.next(passing: true)
+        }
+        return false
+    }
     private static let objects: Set<String> = [
         "database", "event", "function", "index", "package", "procedure", "role", "schema", "sequence", "server",
         "table", "tables", "trigger", "user", "view",

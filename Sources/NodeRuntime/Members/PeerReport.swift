@@ -24,6 +24,8 @@ package struct PeerReport: Codable, Sendable {
     package var lagSeconds: Double?
     /// Why its database neither follows nor leads.
     package var doubt: Doubt?
+    /// The entry at which the cluster last continued with a database that was in doubt. Older databases need a copy.
+    package var trustedAt: LSN?
     /// The tables and files that its database cannot read.
     package var damaged: [String]?
     /// A digest of its database's settings that change results.

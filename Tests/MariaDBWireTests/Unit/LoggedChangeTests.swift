@@ -79,7 +79,10 @@ import Testing
         #expect(definition("TRUNCATE carts") == .tablesDefined(names("shop.carts")))
         #expect(definition("truncate table `old`.`t`") == .tablesDefined(names("old.t")))
         #expect(definition("DROP DATABASE `old`") == .schemaDropped("old"))
-        for statement in ["RENAME USER a TO b", "CREATE ROLE r"] { #expect(definition(statement) == .accountUncertain) }
+        for statement in [
+            "RENAME USER a TO b", "CREATE ROLE r", "GRANT r TO a", "GRANT `on` TO a", "REVOKE r FROM a",
+            "GRANT PROXY ON a TO b",
+        ] { #expect(definition(statement) == .accountUncertain) }
         // Not all of these have the flag for definitions.
         let grant = [Make.gtid("0-1-7", flags: .standalone), query("GRANT SELECT (id) ON shop.t TO a")]
         #expect(LoggedChange(Make.concatenated(grant)) == .account)
