@@ -40,6 +40,11 @@ final class RelayFeed {
 
     nonisolated private static let readBytesMax = 1 << 20
 
+    /// A replica that reads quickly must not keep the loop from heartbeats, so the feed yields after this many bytes.
+    private static let turnBytesMax: UInt64 = 4 << 20
+    private var turnStart: UInt64 = 0
+    private var isTurnOver: Bool { sentBytes - turnStart >= Self.turnBytesMax }
+
     init(
         session: any RelaySession, log: Log, threads: NIOThreadPool, position: GTIDPosition,
         skipped: SkippedTables = SkippedTables(), failed: @escaping @NodeLoop (any Error) -> Void
@@ -65,6 +70,10 @@ final class RelayFeed {
         self.committed = max(self.committed, committed)
         var sent = false
         while let next, !busy, next <= self.committed, session.isWritable, !awaitsFragments() {
+            if isTurnOver {
+                yield()
+                break
+            }
             guard let batches = log.cached(from: next, bytesMax: Self.readBytesMax) else {
                 readFromDisk(from: next)
                 break
@@ -75,6 +84,17 @@ final class RelayFeed {
         if sent { session.flush() }
     }
 
+    /// Continues after a delay, because the loop would run an immediate task before it polls its sockets.
+    private func yield() {
+        busy = true
+        NodeLoop.eventLoop.scheduleTask(in: .microseconds(50)) { [weak self] in
+            NodeLoop.assumeIsolated {
+                guard let self else { return }
+                (self.busy, self.turnStart) = (false, self.sentBytes)
+                self.advance(committed: self.committed)
+            }
+        }
+    }
     /// Whether a large transaction begins at `next` whose last fragment is not known to be committed.
     private func awaitsFragments() -> Bool {
         guard let run, run.first == next, !run.isDecided else { return false }
@@ -108,7 +128,7 @@ final class RelayFeed {
     private func serve(_ batches: [Batch]) -> Bool {
         var passed = false
         for batch in batches {
-            guard batch.last <= committed, session.isWritable || !passed else { break }
+            guard batch.last <= committed, session.isWritable && !isTurnOver || !passed else { break }
             guard serve(batch) else { break }
             next = batch.last.next
             passed = true

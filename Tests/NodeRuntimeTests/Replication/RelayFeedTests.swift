@@ -24,17 +24,53 @@ import Testing
         return try Batch.encode([entry], first: LSN(lsn), term: Term(1), codec: .none)
     }
 
-    /// It used to read the first fragment again and again until the last one had come.
-    @Test func unfinishedFragmentsAreNotReadInALoop() async throws {
+    private static func makeLog(cacheBytesMax: Int) throws -> (Log, remove: () -> Void) {
         let folder = NSTemporaryDirectory() + "wolfscale-feed-\(UUID().uuidString)"
         try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
-        defer { do { try FileManager.default.removeItem(atPath: folder) } catch { Issue.record(error) } }
         var options = Log.Options()
-        options.cacheBytesMax = 0
+        options.cacheBytesMax = cacheBytesMax
         let (log, _) = try Log.open(
             directory: folder, options: options, committed: .zero, logger: Logger(label: "feed")
         ) { _ in }
-        defer { log.close() }
+        func remove() {
+            log.close()
+            do { try FileManager.default.removeItem(atPath: folder) } catch { Issue.record(error) }
+        }
+        return (log, remove)
+    }
+
+    @Test func aFastReplicaDoesNotHoldTheLoop() async throws {
+        let (log, remove) = try Self.makeLog(cacheBytesMax: 64 << 20)
+        defer { remove() }
+        let events = ByteBuffer(repeating: 65, count: 1 << 20)
+        for number in UInt64(1)...12 {
+            let entry = Entry.transaction(GTID(domain: 0, server: 1, sequence: number), events: events)
+            try log.append(try Batch.encode([entry], first: LSN(number), term: Term(1), codec: .none), wakes: false)
+        }
+        let threads = NIOThreadPool(numberOfThreads: 1)
+        threads.start()
+        let session = Session()
+        let feed = await NodeLoop.run {
+            let feed = RelayFeed(session: session, log: log, threads: threads, position: GTIDPosition()) {
+                Issue.record($0)
+            }
+            feed.begin(committed: LSN(1))
+            return feed
+        }
+        while await NodeLoop.run({ session.received.isEmpty }) { try await threads.runIfActive {} }
+        let inOneTurn = await NodeLoop.run {
+            feed.advance(committed: LSN(12))
+            return session.received.count
+        }
+        #expect(inOneTurn == 4)
+        while await NodeLoop.run({ session.received.count }) < 12 { try await threads.runIfActive {} }
+        try await threads.shutdownGracefully()
+    }
+
+    /// It used to read the first fragment again and again until the last one had come.
+    @Test func unfinishedFragmentsAreNotReadInALoop() async throws {
+        let (log, remove) = try Self.makeLog(cacheBytesMax: 0)
+        defer { remove() }
         func write(_ lsn: UInt64, _ part: FragmentPart) throws {
             try log.append(try Self.fragment(lsn, part), wakes: false)
             _ = log.writeHere(bytesMax: .max)
