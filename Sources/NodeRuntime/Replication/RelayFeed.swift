@@ -69,11 +69,7 @@ final class RelayFeed {
     func advance(committed: LSN) {
         self.committed = max(self.committed, committed)
         var sent = false
-        while let next, !busy, next <= self.committed, session.isWritable, !awaitsFragments() {
-            if isTurnOver {
-                yield()
-                break
-            }
+        while let next, !busy, !isTurnOver, next <= self.committed, session.isWritable, !awaitsFragments() {
             guard let batches = log.cached(from: next, bytesMax: Self.readBytesMax) else {
                 readFromDisk(from: next)
                 break
@@ -82,12 +78,13 @@ final class RelayFeed {
             sent = true
         }
         if sent { session.flush() }
+        if isTurnOver, !busy { yield() }
     }
 
-    /// Continues after a delay, because the loop would run an immediate task before it polls its sockets.
+    /// The loop polls its sockets only when no task is due. So this needs a delay, and must be the last step of a turn.
     private func yield() {
         busy = true
-        NodeLoop.eventLoop.scheduleTask(in: .microseconds(50)) { [weak self] in
+        NodeLoop.eventLoop.scheduleTask(in: .microseconds(500)) { [weak self] in
             NodeLoop.assumeIsolated {
                 guard let self else { return }
                 (self.busy, self.turnStart) = (false, self.sentBytes)

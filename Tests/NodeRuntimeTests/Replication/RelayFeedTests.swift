@@ -15,9 +15,23 @@ import Testing
         var received: [String] = []
         var isWritable: Bool { true }
         func send(events: ByteBuffer) { received.append(String(buffer: events)) }
-        func flush() {}
+        /// Stands for a write to a socket, which takes time.
+        func flush() { usleep(1_000) }
     }
 
+    /// Tells how many transactions the session had got when a datagram was read.
+    private final class Reader: ChannelInboundHandler, Sendable {
+        typealias InboundIn = AddressedEnvelope<ByteBuffer>
+        let session: Session
+        let sentBefore: EventLoopPromise<Int>
+
+        init(session: Session, sentBefore: EventLoopPromise<Int>) {
+            self.session = session
+            self.sentBefore = sentBefore
+        }
+
+        func channelRead(context: ChannelHandlerContext, data: NIOAny) { sentBefore.succeed(session.received.count) }
+    }
     private static func fragment(_ lsn: UInt64, _ part: FragmentPart) throws -> Batch {
         let gtid = GTID(domain: 0, server: 1, sequence: 1)
         let entry = Entry.fragment(part, of: gtid, events: ByteBuffer(string: "\(part)"))
@@ -58,11 +72,18 @@ import Testing
             return feed
         }
         while await NodeLoop.run({ session.received.isEmpty }) { try await threads.runIfActive {} }
-        let inOneTurn = await NodeLoop.run {
+        // A datagram that is waiting must be read before the feed is through.
+        let socket = try await DatagramBootstrap(group: NodeLoop.eventLoop).bind(host: "127.0.0.1", port: 0).get()
+        let reader = Reader(session: session, sentBefore: NodeLoop.eventLoop.makePromise())
+        try await socket.pipeline.addHandler(reader).get()
+        let address = try #require(socket.localAddress)
+        await NodeLoop.run {
+            socket.writeAndFlush(
+                AddressedEnvelope(remoteAddress: address, data: ByteBuffer(string: "heartbeat")), promise: nil)
             feed.advance(committed: LSN(12))
-            return session.received.count
         }
-        #expect(inOneTurn == 4)
+        #expect(try await reader.sentBefore.futureResult.get() < 12)
+        try await socket.close().get()
         while await NodeLoop.run({ session.received.count }) < 12 { try await threads.runIfActive {} }
         try await threads.shutdownGracefully()
     }

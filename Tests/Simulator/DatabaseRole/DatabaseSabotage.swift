@@ -43,14 +43,16 @@ enum DatabaseSabotage: String, CaseIterable, Sendable {
         case .acknowledgesBeforeQuorum, .servesUncommitted, .forgetsToHold, .stopsPolitely, .keepsTail, .attachesAtEnd,
             .forgetsWhatIsLogged:
             1
-        case .skipsInspection, .trustsPositions: 5
-        case .forgetsOwnProposals: 4
-        case .remembersOldServers: 16
-        case .takesLateForOrphans: 30
-        case .opensBeforeApplied: 10
-        case .forgetsOldAcknowledgements: 656
-        case .comparesTooSoon: 75
-        case .waitsForACopyForever, .trustsAnyDatabase: 1
+        case .forgetsOldAcknowledgements: 10
+        case .trustsPositions: 2
+        case .opensBeforeApplied: 4
+        case .skipsInspection: 5
+        case .forgetsOwnProposals: 7
+        case .remembersOldServers: 23
+        case .takesLateForOrphans: 39
+        case .comparesTooSoon: 49
+        case .waitsForACopyForever: 102
+        case .trustsAnyDatabase: 158
         }
     }
 }

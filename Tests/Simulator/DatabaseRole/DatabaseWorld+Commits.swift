@@ -52,7 +52,10 @@ extension DatabaseWorld {
         agent.capture = DatabaseAgent.Capture(connection: agent.connections, next: start)
         // It does so after its binlog was rotated, and otherwise waits on.
         if chance.below(2) == 0 { try release(index, through: start) }
-        acknowledgeCommitted(index)
+        let waits = agent.database.waiters > 0 && agent.database.committed < start
+        if !acknowledgeCommitted(index), waits, raft.mayConfirm(simulation.nodes[index].clock.local(simulation.time)) {
+            throw Violation("I7: database \(index + 1) keeps waiting for a transaction that is committed")
+        }
         read(index)
         return true
     }
@@ -114,17 +117,21 @@ extension DatabaseWorld {
     }
 
     /// Acknowledges what the log has committed, unless that has failed.
-    func acknowledgeCommitted(_ index: Int) {
+    ///
+    /// - Returns: whether it sent an ACK.
+    @discardableResult
+    func acknowledgeCommitted(_ index: Int) -> Bool {
         let (agent, node) = (agents[index], simulation.nodes[index])
-        guard let raft = node.raft, let capture = agent.capture, node.replica?.failure == nil else { return }
+        guard let raft = node.raft, let capture = agent.capture, node.replica?.failure == nil else { return false }
         let last = agent.gate.committed(
             through: sabotage == .acknowledgesBeforeQuorum ? raft.last : raft.committed,
             confirming: raft.mayConfirm(node.clock.local(simulation.time)) ? raft.leadingTerm : nil)
-        guard let last else { return }
+        guard let last else { return false }
         later(
             .acknowledge(
                 process: agent.database.process, connection: capture.connection, through: Int(last.offset)),
             at: index, within: millisecond)
+        return true
     }
 
     func acknowledge(_ index: Int, process: Int, connection: Int, through offset: Int) throws {

@@ -24,9 +24,13 @@ enum Sabotage: String, CaseIterable, Sendable {
     /// Where to look first: the seed that found it when this was written.
     var likelySeed: UInt64 {
         switch self {
-        case .acknowledgesBeforeSync, .restartsWithoutLog, .ignoresFailedWrites, .ignoresOldLease, .forgetsInstalling,
-            .votesForAnyLog, .skipsConsistencyCheck, .commitsOldTermsByCount, .forgetsVote, .sendsBeforePersisting:
-            1
+        case .acknowledgesBeforeSync, .restartsWithoutLog, .ignoresFailedWrites: 1
+        case .sendsBeforePersisting: 3
+        case .votesForAnyLog, .skipsConsistencyCheck: 5
+        case .forgetsInstalling: 39
+        case .forgetsVote: 94
+        case .ignoresOldLease: 196
+        case .commitsOldTermsByCount: 955
         }
     }
 
