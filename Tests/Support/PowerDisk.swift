@@ -45,6 +45,11 @@ public final class PowerDisk: Sendable {
     /// Mounts what had reached the device. The processes that used it must have been killed.
     public func restorePower() throws {
         try unmount()
+        // A mount namespace that another test has created meanwhile keeps the dead file system, and `mount` would reuse it.
+        if try !Lab.run("losetup", ["--associated", image]).output.isEmpty {
+            try Lab.run("cp", ["--sparse=always", image, image + ".new"])
+            try Lab.run("mv", [image + ".new", image])
+        }
         try mount()
     }
 

@@ -80,7 +80,7 @@ public struct PowerLab {
     /// Compares rows, definitions and accounts. A leader change or a DDL statement may interrupt that, but a difference is final.
     public func verify() throws {
         var output = ""
-        try Lab.eventually("`wolfscale verify` compares all members", every: .seconds(1)) {
+        try Lab.eventually("`wolfscale verify` compares all members", within: .seconds(600), every: .seconds(1)) {
             output = try cluster.command(cluster.waitUntilWritable(), ["verify"], expecting: nil)
             if output.contains("--repair") { return true }
             guard !output.contains("Error"), !output.contains("too far behind") else { throw LabError(output) }
