@@ -47,20 +47,14 @@ struct SwitchoverCommand: AsyncParsableCommand {
         func cluster() async throws -> ClusterStatus {
             try api.decode(ClusterStatus.self, from: try await api.send(.get, "/cluster"))
         }
-        let before = site == nil || dryRun ? nil : try await cluster()
         do {
             return try await api.send(.post, "/cluster/switchover", body: request, timeout: .seconds(90))
         } catch {
-            guard let before, before.bridge != true else { throw error }
+            guard error.isOutcomeUnknown, site != nil, !dryRun else { throw error }
             guard var now = try? await cluster() else {
                 throw CommandFailure("\(error). The move may still complete: run `wolfscale status` on another host")
             }
-            func isLeaderLost() -> Bool {
-                guard now.term == before.term, let leader = now.members.first(where: { $0.id == before.leaderID })
-                else { return now.term != before.term }
-                return leader.state == .offline
-            }
-            guard isLeaderLost() else { throw error }
+            guard now.bridge != true else { throw error }
             let deadline = ContinuousClock.now + .seconds(60)
             while .now < deadline {
                 if let leader = now.members.first(where: { $0.id == now.leaderID }), leader.site == site,

@@ -83,10 +83,13 @@ struct LocalAPI: Sendable {
                 "no agent answers at \(base): is it running? Look at `systemctl status wolfscale`. "
                     + "`systemctl start wolfscale` or `wolfscale start --config \(file)` starts it; "
                     + "api.bind_address says where it listens")
-        case .timedOut: CommandFailure("the agent at \(base) did not answer in time; what was asked may still happen")
+        case .timedOut:
+            CommandFailure(
+                "the agent at \(base) did not answer in time; what was asked may still happen", isOutcomeUnknown: true)
         case .lost:
             CommandFailure(
-                "the agent at \(base) gave no answer (\(error)); what was asked may still happen. See `wolfscale status`"
+                "the agent at \(base) gave no answer (\(error)); what was asked may still happen. See `wolfscale status`",
+                isOutcomeUnknown: true
             )
         }
     }
@@ -108,7 +111,7 @@ struct LocalAPI: Sendable {
         if status == .unauthorized || status == .forbidden {
             reason += " Or run the command with sudo."
         }
-        return CommandFailure(reason)
+        return CommandFailure(reason, isOutcomeUnknown: status == .gatewayTimeout)
     }
 }
 

@@ -53,8 +53,10 @@ package final class CopyServer: NodePart {
 
     /// Waits until this node's database holds what the request wants.
     private func source(for request: CopyRequest) async throws -> CopyDonor.Source {
-        guard try await driver.waitUntilApplied(request.through, within: .seconds(60)) else {
-            throw CopyError("the donor's database is too far behind the log")
+        let deadline = ContinuousClock.now + .seconds(60)
+        // A database that stops applying meanwhile is refused below.
+        while driver.damage == nil, try await !driver.waitUntilApplied(request.through, within: .seconds(1)) {
+            guard .now < deadline else { throw CopyError("the donor's database is too far behind the log") }
         }
         do { try await DirtyPages.write(driver.server.administration, within: .seconds(10)) } catch {
             logger.debug("the copy begins with changes in memory", metadata: ["error": "\(error)"])

@@ -7,7 +7,13 @@ package struct AgentError: Error, CustomStringConvertible {
 /// Why a command did not do what it was asked, for the person at the terminal. The command exits with status 1.
 package struct CommandFailure: Error, Equatable, CustomStringConvertible {
     package var description: String
-    package init(_ description: String) { self.description = description }
+    /// The request may have been carried out all the same.
+    package var isOutcomeUnknown: Bool
+
+    package init(_ description: String, isOutcomeUnknown: Bool = false) {
+        self.description = description
+        self.isOutcomeUnknown = isOutcomeUnknown
+    }
 }
 
 /// One thing that was looked at.
