@@ -63,7 +63,9 @@ struct LocalAPI: Sendable {
                 // Other users may not open it, and agents of earlier releases have none.
             }
             return try await ask(.url(base), token: token)
-        } catch let failure as APICaller.Failure { throw explain(failure) } catch { throw CommandFailure("\(error)") }
+        } catch let failure as APICaller.Failure { throw explain(failure) } catch {
+            throw error as? CommandFailure ?? CommandFailure("\(error)")
+        }
     }
 
     func decode<Answer: Decodable>(_ type: Answer.Type, from body: Data) throws(CommandFailure) -> Answer {

@@ -183,6 +183,12 @@ private func kind(_ text: String) throws -> Problem.Kind {
                 #expect(answer.status == .gatewayTimeout)
                 #expect(try answer.problem.kind == .unknownOutcome)
             }
+            if hangsUp, case .forward(let leader) = target(port) {
+                try await withAPI(administration: FakeAdministration(failure: .notLeader(leader))) { client in
+                    let problem = try await client.post("/cluster/switchover", "{}").problem
+                    #expect(problem.status == 504 && problem.detail.contains("see GET /cluster"), "\(problem)")
+                }
+            }
             try await server.close()
         }
     }

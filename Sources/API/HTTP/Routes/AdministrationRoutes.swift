@@ -180,11 +180,22 @@ struct AdministrationRoutes {
             do throws(AdministrationError) {
                 return APIResponse.json(try await act(wish))
             } catch {
-                if case .notLeader(let target?) = error {
-                    return try await intake.forwarder.forward(request, body: body, to: target, timeout: timeout)
-                }
-                throw Problem(error)
+                guard case .notLeader(let target?) = error else { throw Problem(error) }
+                return try await forward(request, body: body, to: target)
             }
+        }
+    }
+
+    private func forward(
+        _ request: Request, body: ByteBuffer, to target: ForwardTarget
+    ) async throws(Problem) -> Response {
+        do {
+            return try await intake.forwarder.forward(request, body: body, to: target, timeout: timeout)
+        } catch {
+            guard error.kind == .unknownOutcome else { throw error }
+            // The forwarder's advice is about rows.
+            throw Problem(
+                AdministrationError.timedOut(reason: "The request was sent to the leader, which did not answer."))
         }
     }
 
