@@ -61,18 +61,18 @@ extension LabTests {
                 try Lab.eventually("the follower answers again") {
                     try answeringPort(follower) == follower.databasePort
                 }
-
             }
         }
 
+        /// With the default timeouts, a server that does not answer is killed after 6 s.
         @Test func aFollowerThatIsBusyWithALongStatementIsNotKilled() throws {
-            try LabTests.withCluster("busy", settings: LabCluster.distantElections) { cluster in
+            try LabTests.withCluster("busy", settings: [:]) { cluster in
                 let (leader, follower) = (try cluster.leader(), try cluster.followers()[0])
                 let server = follower.databasePID
                 let session = try leader.administrator(database: LabNode.schema)
                 try session.query("CREATE TABLE t (id INT PRIMARY KEY)")
                 try session.query("SET binlog_format = STATEMENT")
-                try session.query("INSERT INTO t SELECT SLEEP(IF(@@global.port = \(follower.databasePort), 12, 0))")
+                try session.query("INSERT INTO t SELECT SLEEP(IF(@@global.port = \(follower.databasePort), 16, 0))")
                 let administrator = try follower.administrator()
                 try Lab.eventually("the follower runs it") {
                     try administrator.query("SELECT 1 FROM information_schema.PROCESSLIST WHERE STATE = 'User sleep'")

@@ -78,6 +78,8 @@ extension LabTests {
                     }
                     #expect(try lost.client().query("SELECT COUNT(*) FROM t WHERE id = 1").scalar == "1")
                     try cluster.cutPower(of: [lost])
+                    let exported = try Lab.run("sh", ["-c", "cat \(lost.dataDirectory)/orphans/*/orphans.sql"]).output
+                    #expect(exported.contains("@1=1") && exported.contains("@1=2"), "the export survives the cut")
                 }
             }
         }
