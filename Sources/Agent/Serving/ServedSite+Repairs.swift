@@ -22,6 +22,7 @@ extension ServedSite {
         }
         context.record(
             "bridge.retry", "asked for, while the site was \(before)\(acceptingOrphans ? "; orphans accepted" : "")")
+        bridge.site.releaseQuarantine()
         bridge.retry()
         return BridgeRetry(before: before)
     }

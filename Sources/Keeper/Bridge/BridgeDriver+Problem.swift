@@ -45,7 +45,8 @@ extension BridgeDriver {
             awaitedLease: awaitedLease.map {
                 SiteProblem.AwaitedLease(site: $0.site, seconds: Int($0.left / .seconds(1)) + 1)
             },
-            lastFailure: attempts.lastReason, otherCluster: otherCluster, filters: filters, unshipped: unshipped,
+            lastFailure: attempts.lastReason, otherCluster: otherCluster,
+            quarantined: site.quarantinedNodes.map(\.name), filters: filters, unshipped: unshipped,
             strayWrite: strayWrite, hasCorrections: site.memory.isApplierStopped == true)
     }
 

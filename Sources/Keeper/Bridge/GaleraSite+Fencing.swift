@@ -15,6 +15,7 @@ extension GaleraSite {
         guard let seen = endpoint.observation else { return nil }
         // Another server may have taken over the address of a discovered node.
         if endpoint.origin != .configured, seen.domain != expected?.domain { return nil }
+        if isQuarantined(endpoint) { return true }
         switch policy {
         case .untouched, .asFound: return nil
         case .closed: return true

@@ -14,6 +14,8 @@ package struct SiteMemory: Codable, Sendable, Equatable {
     var foreignBaseline: GTIDState?
     /// True from a lasting stop of the applier until the site replicates again. What it writes meanwhile is a correction.
     var isApplierStopped: Bool?
+    /// `host:port` of the nodes whose binary log turned itself off.
+    var quarantined: Set<String>?
 
     package init() {}
 }

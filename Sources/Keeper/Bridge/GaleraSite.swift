@@ -116,7 +116,12 @@ package final class GaleraSite {
             if startedReadOnly == false { memory.startedWritable.insert(endpoint.name) }
             endpoint.saw(seen, roundTripMS: Consensus.now.duration(since: begun) / .milliseconds(1))
             newestConfID = highestConfID()
-            sample = .seen(EndpointAssessment(seen, expected: expected, newestConfID: newestConfID))
+            quarantineIfNeeded(endpoint, seen)
+            var assessment = EndpointAssessment(seen, expected: expected, newestConfID: newestConfID)
+            if assessment.verdict.isUsable, isQuarantined(endpoint) {
+                assessment = EndpointAssessment(.rejecting, "its binary log was off, so it may differ from the others")
+            }
+            sample = .seen(assessment)
         } catch {
             sample = Self.sample(error)
             endpoint.probe.abandon()

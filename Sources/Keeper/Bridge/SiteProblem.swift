@@ -35,6 +35,8 @@ package struct SiteProblem: Sendable, Equatable {
         var lastFailure: String?
         /// Nodes that form a cluster with another UUID.
         var otherCluster: [String] = []
+        /// Nodes whose binary log turned itself off.
+        var quarantined: [String] = []
         var filters: [Filter] = []
         /// The last transaction of each GTID domain that the other site does not get.
         var unshipped: [GTID] = []
@@ -138,6 +140,13 @@ package struct SiteProblem: Sendable, Equatable {
                     "\(view.otherCluster.joined(separator: ", ")) is writable in another Galera cluster, whose writes are not shipped",
                 advice: "stop MariaDB there, save what was written, and let it rejoin this cluster", isAlarm: true)
         }
+        if !view.quarantined.isEmpty {
+            return SiteProblem(
+                reason: quarantineReason(view), action: "keeping it read-only",
+                advice:
+                    "fix the cause (see its error log) and save those writes. Stop it, delete its grastate.dat and start it, "
+                    + "for a full state transfer. Then run `wolfscale bridge retry` at that site", isAlarm: true)
+        }
         if let filter = view.filters.first {
             return SiteProblem(
                 reason: "on \(filter.node), \(filter.setting.effect)",
@@ -163,6 +172,11 @@ package struct SiteProblem: Sendable, Equatable {
             isAlarm: true)
     }
 
+    private static func quarantineReason(_ view: View) -> String {
+        "the binary log of \(view.quarantined.joined(separator: ", ")) turned itself off, so its last writes may have "
+            + "reached no other node"
+    }
+
     /// "a1 and a2 are unreachable; a3 is mismatched: …". Why a node is unreachable mostly says so once more.
     static func list(_ nodes: [(name: String, assessment: EndpointAssessment)]) -> String {
         let reasons = nodes.filter { $0.assessment.verdict != .unreachable }.map {
@@ -175,11 +189,17 @@ package struct SiteProblem: Sendable, Equatable {
     }
 
     private static func lostDatabases(_ noNode: String, _ view: View) -> SiteProblem {
+        let noNode = view.quarantined.isEmpty ? noNode : "\(noNode); \(quarantineReason(view))"
         let repair =
-            view.hasNoComponent
-            ? "start the nodes that are missing. If they are lost, run `SET GLOBAL wsrep_provider_options = 'pc.bootstrap=YES'` on the "
-                + "node that has come furthest"
-            : "start MariaDB on the nodes. If all were down, begin with `galera_new_cluster` on the one that has come furthest"
+            if view.hasNoComponent {
+                "start the nodes that are missing. If they are lost, run `SET GLOBAL wsrep_provider_options = 'pc.bootstrap=YES'` on the "
+                    + "node that has come furthest"
+            } else if !view.quarantined.isEmpty {
+                "fix the cause (see the error log), restart MariaDB on the nodes, and run `wolfscale bridge retry` at that site. "
+                    + "Then run `wolfscale verify`, and if the sites differ, `wolfscale bridge reload` at the standby site"
+            } else {
+                "start MariaDB on the nodes. If all were down, begin with `galera_new_cluster` on the one that has come furthest"
+            }
         guard view.isSource else {
             return SiteProblem(
                 reason: "nothing arrives at this site, because no Galera node can be used: \(noNode)", advice: repair)

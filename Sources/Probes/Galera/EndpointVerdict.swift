@@ -13,7 +13,7 @@ public enum EndpointVerdict: String, Sendable, Hashable, Codable, CaseIterable {
     case desynced
     /// Outside the primary component, or in an older view of the cluster than others are.
     case nonPrimary = "non-primary"
-    /// Refuses queries by its configuration, or has no binary log to read.
+    /// Refuses queries by its configuration, or has no complete binary log to read.
     case rejecting
     case unreachable
     /// Of another cluster than this site's, or of none.
@@ -92,10 +92,7 @@ public struct EndpointAssessment: Sendable, Hashable {
         if seen.rejectsQueries != "NONE" {
             return Self(.rejecting, "wsrep_reject_queries is \(seen.rejectsQueries)")
         }
-        guard seen.isBinlogOpen else {
-            return Self(
-                .rejecting, "its binary log is off, so the bridge cannot use it; see its error log, and restart it")
-        }
+        guard seen.binlog == .open else { return Self(.rejecting, "its binary log is off") }
         if seen.localState == 2 {
             if seen.isDesynced { return Self(.desynced, "wsrep_desync is ON") }
             if seen.donorRejectsQueries { return Self(.rejecting, "it is a donor, and donors reject queries here") }

@@ -52,9 +52,16 @@ public struct GaleraObservation: Sendable, Hashable {
     public var writeSetBytesMax: UInt64 = 0
     public var writeSetRowsMax: UInt64 = 0
     public var filters: [ReplicationFilter] = []
-    /// False once the node could not create its next binary log.
-    public var isBinlogOpen = true
+    public var binlog = BinlogStatus.open
     public var resultSettings: ResultSettings?
+
+    public enum BinlogStatus: Sendable, Hashable {
+        case open
+        /// The node was started without `log_bin`. Galera still replicates its writes.
+        case disabled
+        /// The node could not create its next binary log. Galera no longer replicates its writes.
+        case failed
+    }
 
     /// All that is in the binlog or was applied.
     public var position: GTIDPosition {

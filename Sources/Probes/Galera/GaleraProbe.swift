@@ -14,7 +14,8 @@ public enum GaleraProbe {
         @@wsrep_reject_queries AS wsrep_reject_queries, @@wsrep_gtid_domain_id AS wsrep_gtid_domain_id, \
         @@wsrep_sst_donor_rejects_queries AS wsrep_sst_donor_rejects_queries, @@wsrep_node_name AS wsrep_node_name, \
         @@event_scheduler AS event_scheduler, @@GLOBAL.gtid_domain_id AS gtid_domain_id, \
-        @@wsrep_max_ws_size AS wsrep_max_ws_size, @@wsrep_max_ws_rows AS wsrep_max_ws_rows
+        @@wsrep_max_ws_size AS wsrep_max_ws_size, @@wsrep_max_ws_rows AS wsrep_max_ws_rows, \
+        @@log_bin_basename IS NOT NULL AS has_binlog
         """
 
     /// Blocks: call it from a runner's thread.
@@ -52,7 +53,9 @@ public enum GaleraProbe {
             writeSetBytesMax: variables.number("wsrep_max_ws_size"),
             writeSetRowsMax: variables.number("wsrep_max_ws_rows"),
             filters: try ReplicationFilter.read(session, channel: channel),
-            isBinlogOpen: try DatabaseProbe.isBinlogOpen(session), resultSettings: try ResultSettings.read(session))
+            binlog: try DatabaseProbe.isBinlogOpen(session)
+                ? .open : variables.flag("has_binlog") ? .failed : .disabled,
+            resultSettings: try ResultSettings.read(session))
     }
 
     /// Waits until the node has applied all that the cluster had certified when this began, then looks.

@@ -24,7 +24,7 @@ struct EndpointVerdictTests {
                 $0.isDesynced = true
             } == .desynced)
         #expect(verdict { $0.isDesynced = true } == .desynced)
-        #expect(verdict { $0.isBinlogOpen = false } == .rejecting)
+        #expect(verdict { $0.binlog = .failed } == .rejecting)
         #expect(verdict { $0.localState = 1 } == .joining)
         #expect(verdict { $0.localState = 3 } == .joining)
         #expect(verdict { $0.isReady = false } == .joining)
