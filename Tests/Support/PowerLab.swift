@@ -127,7 +127,11 @@ public struct PowerLab {
         try cluster.cutPower(of: cluster.nodes, and: [store])
 
         let restored = try LabCluster(name: "restored", settings: LabCluster.smallServers)
-        defer { restored.remove() }
+        var failed = true
+        defer {
+            if failed { restored.printLogs() }
+            restored.remove(keep: failed)
+        }
         try restored.addNodesWithDisks(1)
         let node = restored.nodes[0]
         let arguments = ["restore", "--from", store.mountPoint + "/backups"]
@@ -143,6 +147,7 @@ public struct PowerLab {
         try node.start(.again)
         let found = Int(try restored.waitUntilWritable().administrator().query(count).scalar ?? "") ?? 0
         guard found >= confirmed else { throw LabError("the restored database has \(found) of \(confirmed) rows") }
+        failed = false
     }
 
     /// The hung host's proxy must take writes, and its API must name the disk.

@@ -64,7 +64,7 @@ struct Adoption {
         do {
             // Members that join are told from the data by a transaction, so there must be one.
             if held.isEmpty { held.advance(to: GTID(domain: 0, server: 1, sequence: 1)) }
-            try CopyReceiver.mark(server.dataDirectory, at: held.position)
+            try CopyReceiver.mark(server.dataDirectory, as: .position(held.position))
             try setBinlogsAside()
             if isOnSameDisk {
                 try DurableFile.move(server.dataDirectory, to: paths.data)

@@ -196,7 +196,7 @@ public struct DatabaseRole: Sendable, Hashable {
         case .purged(let reason):
             note(.needsProvision, reason, &effects)
             state = .needsProvision(reason: reason)
-            resignIfLeader("the log no longer reaches back to the database's position", &effects)
+            resignIfLeader("the database needs a copy", &effects)
         }
     }
 

@@ -1,3 +1,4 @@
+import ClusterCore
 import Foundation
 import Glibc
 import NodeRuntime
@@ -22,6 +23,8 @@ package final class CopyDonor: Sendable {
         var isPrimary: Bool
         /// Whether the copy goes to a file first, so that it never waits for who receives it.
         var isSpooled: Bool
+        /// Nil for a leader.
+        var binlog: DonorBinlog?
 
         init(
             program: String, optionFile: String, dataDirectory: String, workDirectory: String, version: String,
@@ -96,12 +99,13 @@ package final class CopyDonor: Sendable {
             guard acceptsChanges || after.outsideInnoDB == before.outsideInnoDB else { throw Self.tablesChanged }
             let withoutData = before.withoutData.union(after.withoutData).sorted()
             let isShort = withoutData.reduce(0) { $0 + $1.utf8.count } < Self.listBytesMax
+            let position = try source.binlog?.position(reportedIn: log)
             let tables = UpgradeMark.read(in: source.dataDirectory)
             try say(
                 .end(
                     CopyEnd(
                         wasPrimary: source.isPrimary, withoutData: isShort ? withoutData : nil,
-                        tables: tables?.description)))
+                        tables: tables?.description, binlogPosition: position?.description)))
         } catch {
             let reason = state.withLock { $0.cancelled } ?? "\(error)"
             // The receiver may be the one that is gone.

@@ -50,11 +50,14 @@ package struct CopyEnd: Codable, Equatable, Sendable {
     var withoutData: [String]?
     /// What ``UpgradeMark`` says at the donor; `mariadb-backup` leaves that file out.
     var tables: String?
+    /// The GTID position that a follower's copy holds at least (``DonorBinlog``). Earlier releases do not send it.
+    var binlogPosition: String?
 
-    init(wasPrimary: Bool, withoutData: [String]? = nil, tables: String? = nil) {
+    init(wasPrimary: Bool, withoutData: [String]? = nil, tables: String? = nil, binlogPosition: String? = nil) {
         self.wasPrimary = wasPrimary
         self.withoutData = withoutData
         self.tables = tables
+        self.binlogPosition = binlogPosition
     }
 }
 

@@ -19,7 +19,7 @@ package struct CopyReceiver: Sendable {
     /// Whether a copy with a table that has lost its data is refused. A backup is better than nothing.
     package var needsAllData = true
 
-    /// In the directory of a copy that is whole: its position, or nothing if the copy itself knows it.
+    /// In the directory of a copy that is whole: its ``Mark``.
     private static let markName = "wolfscale-copy"
     /// If gigabytes went to the disk at once, the log, which may be on the same disk, would wait for them.
     private static let unsyncedBytesMax: UInt64 = 8 << 20
@@ -63,7 +63,8 @@ package struct CopyReceiver: Sendable {
             throw CopyError("the copy lacks the data of the table \(table); it is made again")
         }
         if let tables = end.tables.flatMap({ ServerVersion($0) }) { try UpgradeMark.write(tables, in: directory) }
-        try Self.mark(directory, at: end.wasPrimary ? try recordedPosition() : nil)
+        let logged = end.binlogPosition.flatMap { GTIDPosition($0) } ?? GTIDPosition()
+        try Self.mark(directory, as: end.wasPrimary ? .position(try recordedPosition()) : .inTable(atLeast: logged))
     }
 
     private func unpack(_ reader: CopyReader, _ progress: (UInt64) -> Void) throws -> CopyEnd {
@@ -140,26 +141,34 @@ package struct CopyReceiver: Sendable {
 
     /// The last step: with the mark, and everything before it on the disk, the copy is whole. The server that starts on it takes the
     /// position over.
-    package static func mark(_ directory: String, at position: GTIDPosition?) throws {
+    package static func mark(_ directory: String, as mark: Mark) throws {
         try DurableFile.syncFileSystem(of: directory)
-        try DurableFile.write(position?.description ?? "", to: "\(directory)/\(markName)")
+        try DurableFile.write(mark.text, to: "\(directory)/\(markName)")
     }
 
     /// Whether the directory holds a copy on which no server has run yet.
     package static func isUnused(_ directory: String) -> Bool { mark(in: directory) != nil }
 
     /// What a data directory that was copied says of its position.
-    enum Mark: Equatable, Sendable {
+    package enum Mark: Equatable, Sendable {
         case position(GTIDPosition)
-        /// The server itself knows, by `gtid_slave_pos`.
-        case inTable
+        /// The copy's `gtid_slave_pos`, or this position where it is later.
+        case inTable(atLeast: GTIDPosition)
+
+        fileprivate var text: String {
+            switch self {
+            case .position(let position): position.description
+            case .inTable(let least): ">=\(least)"
+            }
+        }
     }
 
     /// Nil in a directory that is no new copy.
     static func mark(in directory: String) -> Mark? {
         guard let data = FileManager.default.contents(atPath: "\(directory)/\(markName)") else { return nil }
         let text = String(decoding: data, as: UTF8.self)
-        return text.isEmpty ? .inTable : GTIDPosition(text).map { .position($0) }
+        guard text.isEmpty || text.hasPrefix(">=") else { return GTIDPosition(text).map { .position($0) } }
+        return .inTable(atLeast: GTIDPosition(String(text.dropFirst(2))) ?? GTIDPosition())
     }
 
     /// The server has taken the position over.

@@ -21,7 +21,8 @@ extension DatabaseDriver {
         let recent = try await transactionsInDoubt(through: control.observe().position)
         let strangers = try await control.preparedBranches().subtracting(recent.changes.branches)
         // `XA COMMIT … ONE PHASE` is logged like an ordinary transaction, and a killed server keeps its branch prepared.
-        if !strangers.isEmpty, !isTrusted, try await !werePrepared(strangers) {
+        // A copy has no such branch, but it may have some that were prepared before this log begins.
+        if !strangers.isEmpty, !isTrusted, !hasStartedOnCopy, try await !werePrepared(strangers) {
             return needsCopy(
                 .missingWrites, "it was killed during XA transactions, and nobody can tell whether they were committed")
         }

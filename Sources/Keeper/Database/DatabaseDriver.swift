@@ -56,6 +56,8 @@ package final class DatabaseDriver {
     var comparedThrough: (place: BinlogPlace, position: GTIDPosition)?
     /// Whether the server may name transactions in its binary log that it does not have (``recoverLostChanges()``).
     var mayLackChanges = true
+    /// ``StartedServer/isCopy``
+    private(set) var hasStartedOnCopy = false
     /// Nil while the database does not follow, and where the agent cannot read the binary log.
     package var channelMark: ChannelMark?
     /// What the last inspection found, if that was neither a history that the log contains nor a failure.
@@ -342,6 +344,7 @@ package final class DatabaseDriver {
         monitor = DatabaseMonitor(driver: self)
         monitor?.start()
         mayLackChanges = true
+        hasStartedOnCopy = started.isCopy
         guard started.adopted else {
             owesAcknowledgement = false
             return .fresh

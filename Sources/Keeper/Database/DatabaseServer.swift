@@ -56,6 +56,8 @@ package struct StartedServer: Sendable {
     var adopted: Bool
     /// It was installed just now, and is empty.
     var isNew = false
+    /// It is the first server to run on a copy.
+    var isCopy = false
 }
 
 /// A server that runs.

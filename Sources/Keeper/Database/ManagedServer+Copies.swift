@@ -118,10 +118,11 @@ extension ManagedServer {
             let position: GTIDPosition
             switch mark {
             case .position(let recorded): position = recorded
-            case .inTable:
-                guard let found = GTIDPosition(try session.query("SELECT @@global.gtid_slave_pos").scalar ?? "") else {
+            case .inTable(let least):
+                guard var found = GTIDPosition(try session.query("SELECT @@global.gtid_slave_pos").scalar ?? "") else {
                     throw KeeperError.wrongState("the copy does not know its position")
                 }
+                found.advance(to: least)
                 position = found
             }
             // A leader does not miss it, but its copies do.

@@ -85,12 +85,13 @@ package struct ManagedServer: DatabaseServer {
         let process = try ServerProcess.spawn(
             [try Self.find("mariadbd"), paths.marker] + arguments, log: paths.errorLog)
         if await isUp(process, silentMax: .seconds(120)) {
+            let isCopy = try await threads.runIfActive { CopyReceiver.isUnused(paths.data) }
             do { try await takeOverPositionOfCopy() } catch {
                 await process.stop()
                 throw error
             }
             await upgradeTables(adopted: false)
-            return StartedServer(process: process, adopted: false, isNew: isNew)
+            return StartedServer(process: process, adopted: false, isNew: isNew, isCopy: isCopy)
         }
         if process.isRunning {
             await process.fence()

@@ -69,7 +69,11 @@ package final class CopyServer: NodePart {
                     "the database of \(identity.nodeID) is damaged, too, and waits for a copy (\(damage)). Another member is asked"
                 )
             }
-            return try driver.server.copySource(isPrimary: driver.isPrimary)
+            var source = try driver.server.copySource(isPrimary: driver.isPrimary)
+            if !driver.isPrimary {
+                source.binlog = DonorBinlog(server: driver.server.administration, log: consensus.log)
+            }
+            return source
         default: throw CopyError("the donor's database is \(driver.role.state.name)")
         }
     }

@@ -144,7 +144,7 @@ import Testing
             #expect(server.paths.copy.hasPrefix(old + "/"))
 
             try make(server.paths.copy, holding: "new")
-            try CopyReceiver.mark(server.paths.copy, at: nil)
+            try CopyReceiver.mark(server.paths.copy, as: .inTable(atLeast: GTIDPosition()))
             try server.finishReplacing()
             #expect(try content(server.paths.data) == "new")
             #expect(try content(server.paths.replaced) == "old")
