@@ -40,7 +40,7 @@ package final class Rebuild: NodePart {
     package private(set) var copiedAt: String?
     package var ineffectiveCopies = IneffectiveCopies()
     private var failures = 0
-    private var failedDonors: Set<NodeNumber> = []
+    private var failedDonors: [NodeNumber] = []
     private var notBefore = ContinuousClock.now
     private var loggedAt = ContinuousClock.now
 
@@ -120,7 +120,7 @@ package final class Rebuild: NodePart {
             copiedAt = Date().formatted(Date.ISO8601FormatStyle(includingFractionalSeconds: true))
             shown.progress.withLock { $0 = nil }
         } catch {
-            failedDonors.insert(donor.number)
+            failedDonors = failedDonors.filter { $0 != donor.number } + [donor.number]
             if !Task.isCancelled, shown.progress.withLock({ $0?.phase == .preparing }) {
                 ineffectiveCopies.couldNotPrepare("\(error)")
             }

@@ -78,10 +78,10 @@ package struct RebuildPolicy {
 
         private var rank: (Int, Int, UInt64) { (isPrimary ? 1 : 0, isNear ? 0 : 1, entriesBehind) }
 
-        /// - Parameter failed: those that just could not give one.
-        static func best(_ donors: [Donor], failed: Set<NodeNumber>) -> NodeNumber? {
-            let fresh = donors.filter { !failed.contains($0.number) }
-            return (fresh.isEmpty ? donors : fresh).min { $0.rank < $1.rank }?.number
+        /// - Parameter failed: Those that could not give one, the latest last. When all have failed, they take turns.
+        static func best(_ donors: [Donor], failed: [NodeNumber]) -> NodeNumber? {
+            let untried = donors.filter { !failed.contains($0.number) }
+            return untried.min { $0.rank < $1.rank }?.number ?? failed.first(where: donors.map(\.number).contains)
         }
     }
 }

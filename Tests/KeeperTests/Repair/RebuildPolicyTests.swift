@@ -80,6 +80,8 @@ import Testing
         #expect(RebuildPolicy.Donor.best(donors, failed: [NodeNumber(3), NodeNumber(4)]) == NodeNumber(2))
         #expect(RebuildPolicy.Donor.best([donors[0]], failed: [NodeNumber(1)]) == NodeNumber(1))
         #expect(RebuildPolicy.Donor.best([], failed: []) == nil)
+        let all = [5, 1, 3, 4, 2].map { (number: UInt16) in NodeNumber(number) }
+        #expect(RebuildPolicy.Donor.best(donors, failed: all) == NodeNumber(1), "the one that failed longest ago")
     }
 
     @Test func copiesThatDoNotHelpAreNotMadeForEver() {
