@@ -41,7 +41,7 @@ final class RelayFeed {
     nonisolated private static let readBytesMax = 1 << 20
 
     /// A replica that reads quickly must not keep the loop from heartbeats, so the feed yields after this many bytes.
-    private static let turnBytesMax: UInt64 = 4 << 20
+    private static let turnBytesMax: UInt64 = 1 << 20
     private var turnStart: UInt64 = 0
     private var isTurnOver: Bool { sentBytes - turnStart >= Self.turnBytesMax }
 
@@ -81,17 +81,15 @@ final class RelayFeed {
         if isTurnOver, !busy { yield() }
     }
 
-    /// The loop polls its sockets only when no task is due. So this needs a delay, and must be the last step of a turn.
     private func yield() {
         busy = true
-        NodeLoop.eventLoop.scheduleTask(in: .microseconds(500)) { [weak self] in
-            NodeLoop.assumeIsolated {
-                guard let self else { return }
-                (self.busy, self.turnStart) = (false, self.sentBytes)
-                self.advance(committed: self.committed)
-            }
+        LoopYield.afterNextPoll { [weak self] in
+            guard let self else { return }
+            (busy, turnStart) = (false, sentBytes)
+            advance(committed: committed)
         }
     }
+
     /// Whether a large transaction begins at `next` whose last fragment is not known to be committed.
     private func awaitsFragments() -> Bool {
         guard let run, run.first == next, !run.isDecided else { return false }
@@ -112,6 +110,7 @@ final class RelayFeed {
             if run.isDecided || feed.committed > through { feed.advance(committed: feed.committed) }
         }
     }
+
     private func readFromDisk(from lsn: LSN) {
         diskReads += 1
         let log = log
@@ -180,6 +179,7 @@ final class RelayFeed {
         scan(run)
         return false
     }
+
     private func offLoop<T: Sendable>(
         _ work: @escaping @Sendable () throws -> T, then: @escaping @NodeLoop @Sendable (RelayFeed, T) -> Void
     ) {

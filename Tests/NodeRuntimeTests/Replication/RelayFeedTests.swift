@@ -15,8 +15,8 @@ import Testing
         var received: [String] = []
         var isWritable: Bool { true }
         func send(events: ByteBuffer) { received.append(String(buffer: events)) }
-        /// Stands for a write to a socket, which takes time.
-        func flush() { usleep(1_000) }
+        /// Delays the loop after each turn, as a busy host does.
+        func flush() { NodeLoop.eventLoop.execute { usleep(2_000) } }
     }
 
     /// Tells how many transactions the session had got when a datagram was read.
@@ -32,6 +32,7 @@ import Testing
 
         func channelRead(context: ChannelHandlerContext, data: NIOAny) { sentBefore.succeed(session.received.count) }
     }
+
     private static func fragment(_ lsn: UInt64, _ part: FragmentPart) throws -> Batch {
         let gtid = GTID(domain: 0, server: 1, sequence: 1)
         let entry = Entry.fragment(part, of: gtid, events: ByteBuffer(string: "\(part)"))
@@ -72,7 +73,7 @@ import Testing
             return feed
         }
         while await NodeLoop.run({ session.received.isEmpty }) { try await threads.runIfActive {} }
-        // A datagram that is waiting must be read before the feed is through.
+        // A datagram that is waiting must be read after one turn of the feed.
         let socket = try await DatagramBootstrap(group: NodeLoop.eventLoop).bind(host: "127.0.0.1", port: 0).get()
         let reader = Reader(session: session, sentBefore: NodeLoop.eventLoop.makePromise())
         try await socket.pipeline.addHandler(reader).get()
@@ -82,7 +83,7 @@ import Testing
                 AddressedEnvelope(remoteAddress: address, data: ByteBuffer(string: "heartbeat")), promise: nil)
             feed.advance(committed: LSN(12))
         }
-        #expect(try await reader.sentBefore.futureResult.get() < 12)
+        #expect(try await reader.sentBefore.futureResult.get() <= 3)
         try await socket.close().get()
         while await NodeLoop.run({ session.received.count }) < 12 { try await threads.runIfActive {} }
         try await threads.shutdownGracefully()
