@@ -67,21 +67,27 @@ extension LabTests {
         /// With the default timeouts, a server that does not answer is killed after 6 s.
         @Test func aFollowerThatIsBusyWithALongStatementIsNotKilled() throws {
             try LabTests.withCluster("busy", settings: [:]) { cluster in
-                let (leader, follower) = (try cluster.leader(), try cluster.followers()[0])
-                let server = follower.databasePID
+                let (leader, followers) = (try cluster.leader(), try cluster.followers())
+                let servers = followers.map(\.databasePID)
                 let session = try leader.administrator(database: LabNode.schema)
                 try session.query("CREATE TABLE t (id INT PRIMARY KEY)")
                 try session.query("SET binlog_format = STATEMENT")
-                try session.query("INSERT INTO t SELECT SLEEP(IF(@@global.port = \(follower.databasePort), 16, 0))")
-                let administrator = try follower.administrator()
-                try Lab.eventually("the follower runs it") {
-                    try administrator.query("SELECT 1 FROM information_schema.PROCESSLIST WHERE STATE = 'User sleep'")
-                        .scalar != nil
+                try session.query("INSERT INTO t SELECT SLEEP(IF(@@global.port = \(leader.databasePort), 0, 35))")
+                let running = "SELECT 1 FROM information_schema.PROCESSLIST WHERE STATE = 'User sleep'"
+                try Lab.eventually("the followers run it") {
+                    try followers.allSatisfy { try $0.administrator().query(running).scalar != nil }
                 }
-                // It waits for the statement, and the agent's SHOW SLAVE STATUS waits behind it.
-                try administrator.query("STOP SLAVE")
+                // A follower is elected and hands over again. Its STOP SLAVE then waits for the statement.
+                leader.endAgent(SIGKILL)
+                leader.signalDatabase(SIGKILL)
+                try Lab.eventually("a follower is elected") {
+                    try followers.contains { try $0.status().raft.leaderId == $0.id }
+                }
+                try leader.start(.again)
+                try cluster.waitUntilWritable()
+                try cluster.waitUntilComplete()
                 try cluster.requireEqual()
-                #expect(follower.databasePID == server)
+                #expect(followers.map(\.databasePID) == servers)
             }
         }
 
