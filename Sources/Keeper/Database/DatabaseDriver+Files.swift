@@ -13,6 +13,9 @@ extension DatabaseDriver {
         for finding in try await threads.runIfActive({ log.readFindings() }) {
             switch finding {
             case .damage(let damage): found(damage)
+            case .unloadedDefinition(let file):
+                let files = server.schemaFiles
+                if let damage = try await threads.runIfActive({ files?.damage(ofDefinition: file) }) { found(damage) }
             // A running server is asked directly. Of one that has ended, nobody knows the role.
             case .binlogClosed: if role.state == .starting { binlogFailure = binlogFailure ?? .onPrimary }
             }

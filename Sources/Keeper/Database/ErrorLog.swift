@@ -7,6 +7,8 @@ package final class ErrorLog: Sendable {
         /// The server could not create its next binary log, and commits without one.
         case binlogClosed
         case damage(Damage)
+        /// The server could not load this `.frm` file. It also reports that for intact files, so it is no proof of damage.
+        case unloadedDefinition(file: String)
     }
 
     private struct Cursor {
@@ -69,6 +71,7 @@ package final class ErrorLog: Sendable {
         let quoted = message.split(separator: "'", omittingEmptySubsequences: false).dropFirst().first
         let file = prefix.hasSuffix("for ") ? message.dropFirst(prefix.count).prefix { $0 != " " } : quoted
         guard let file, !file.contains("#sql") else { return nil }
+        if file.hasSuffix(".frm") { return .unloadedDefinition(file: String(file)) }
         let reason = message.firstRange(of: ". Please").map { message[..<$0.lowerBound] } ?? message
         return .damage(Damage(file: String(file), reason: String(reason.prefix(200))))
     }

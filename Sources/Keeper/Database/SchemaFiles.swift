@@ -48,6 +48,14 @@ package final class SchemaFiles: Sendable {
         }
     }
 
+    /// Nil if the `.frm` file begins like that of a table or a view. The daily comparison finds damage further in. Blocks.
+    func damage(ofDefinition file: String) -> Damage? {
+        guard let bytes = FileManager.default.contents(atPath: "\(dataDirectory)/\(file)"),
+            !bytes.starts(with: [0xFE, 0x01]), !bytes.starts(with: "TYPE=".utf8)
+        else { return nil }
+        return Damage(file: file, reason: "the file \(file) holds no table definition")
+    }
+
     /// A file that shows a change of partitions or of a database, or a TRUNCATE TABLE, after `time`. Blocks.
     func traceOfUnsafeDDL(after time: Int64) throws -> String? {
         for schema in try schemas() {

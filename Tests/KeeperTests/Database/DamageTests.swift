@@ -19,8 +19,19 @@ import Testing
         #expect(
             object("[ERROR] InnoDB: Could not find a valid tablespace file for test/gone. Please refer to it")
                 == "test.gone")
-        #expect(object("[ERROR] mariadbd: Incorrect information in file: './test/frm.frm'") == "test.frm")
         #expect(object("[ERROR] InnoDB: File './ibdata1' is corrupted") == "ibdata1")
+    }
+
+    @Test func aDefinitionIsDamagedOnlyIfItsFileShowsIt() throws {
+        let name = "\(UUID()).frm"
+        let line = "5 [ERROR] mariadbd: Incorrect information in file: '\(name)'"
+        #expect(ErrorLog.finding(in: line) == .unloadedDefinition(file: name))
+        let (files, path) = (SchemaFiles(in: NSTemporaryDirectory()), NSTemporaryDirectory() + "/" + name)
+        defer { unlink(path) }
+        try Data([0xFE, 0x01, 0x0A]).write(to: URL(fileURLWithPath: path))
+        #expect(files.damage(ofDefinition: name) == nil)
+        try Data(count: 512).write(to: URL(fileURLWithPath: path))
+        #expect(files.damage(ofDefinition: name) != nil)
     }
 
     @Test func whatAClientCanPutIntoTheLogIsNoFinding() {
