@@ -1,4 +1,5 @@
 import ClusterCore
+import MariaDBWire
 import NodeRuntime
 import Probes
 
@@ -21,6 +22,15 @@ extension BridgeDriver {
     }
 
     package func primarySiteCommitted(through lsn: LSN) { lagClock.record(lsn, applied: applied, now: Consensus.now) }
+
+    /// The batcher for a channel that is about to start on this node; nil if `galera.batch_apply` is off.
+    func makeBatcher(for node: GaleraObservation) -> ApplyBatcher? {
+        guard settings.configuration.galera.batchApply else { return nil }
+        let limits = ApplyBatcher.Limits(
+            writeSetRowsMax: Int(clamping: node.writeSetRowsMax), writeSetBytesMax: Int(clamping: node.writeSetBytesMax)
+        )
+        return ApplyBatcher(limits: limits, isRetry: channelStops.unresolved(at: node.slavePosition) != nil)
+    }
 
     func checkChannel(at endpoint: SiteEndpoint, _ seen: GaleraObservation) {
         // A probe that began before the channel started may show its predecessor.

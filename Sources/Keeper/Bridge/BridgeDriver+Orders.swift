@@ -210,6 +210,7 @@ extension BridgeDriver {
             )
         }
         (holder, channelStartedAt) = (endpoint.id, nil)
+        relay.batcher = makeBatcher(for: seen)
         try await ChannelControl.start(at: endpoint, from: start, slavePosition: seen.slavePosition, grant.grant())
         channelStartedAt = Consensus.now
         site.memory.isApplierStopped = nil

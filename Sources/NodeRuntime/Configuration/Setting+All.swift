@@ -206,7 +206,11 @@ extension Setting {
     private static let galera: [Setting] = [
         .integer(
             "galera", "probe_interval_ms", \.galera.probeIntervalMs, 50...60_000,
-            "How often the agent looks at each Galera node.")
+            "How often the agent looks at each Galera node."),
+        .boolean(
+            "galera", "batch_apply", \.galera.batchApply,
+            "Whether a standby site commits waiting transactions together. Its binlog then has one GTID for each batch."
+        ),
     ]
 
     private static let api: [Setting] = [

@@ -16,6 +16,8 @@ package final class Relay {
     /// While rows are compared: nothing after this entry is sent. It must be the last of its batch.
     package var limit: LSN? { didSet { advance() } }
     package let skipped = SkippedTables()
+    /// Each new session starts with a copy of this batcher. Only a Galera site sets one.
+    package var batcher: ApplyBatcher?
     private var end: LSN { limit.map { min($0, committed) } ?? committed }
     /// What the sessions that have ended were sent.
     private var sentBefore = GTIDPosition()
@@ -56,7 +58,7 @@ package final class Relay {
 
     private func open(_ session: BinlogReplicaSession, at position: GTIDPosition) {
         let feed = RelayFeed(
-            session: session, log: log, threads: threads, position: position, skipped: skipped
+            session: session, log: log, threads: threads, position: position, skipped: skipped, batcher: batcher
         ) { [weak self] error in
             self?.failed(session, error)
         }

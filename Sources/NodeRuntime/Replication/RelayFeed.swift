@@ -27,6 +27,8 @@ final class RelayFeed {
     private let failed: @NodeLoop (any Error) -> Void
     /// What the replica has already; those transactions are passed over.
     private let skip: GTIDPosition
+    /// Nil sends each transaction alone. It holds nothing between two turns of the loop.
+    private var batcher: ApplyBatcher?
     private var next: LSN?
     private var committed: LSN = .zero
     private var busy = false
@@ -47,13 +49,15 @@ final class RelayFeed {
 
     init(
         session: any RelaySession, log: Log, threads: NIOThreadPool, position: GTIDPosition,
-        skipped: SkippedTables = SkippedTables(), failed: @escaping @NodeLoop (any Error) -> Void
+        skipped: SkippedTables = SkippedTables(), batcher: ApplyBatcher? = nil,
+        failed: @escaping @NodeLoop (any Error) -> Void
     ) {
         self.session = session
         self.log = log
         self.threads = threads
         self.skip = position
         self.skipped = skipped
+        self.batcher = batcher
         self.failed = failed
     }
 
@@ -129,6 +133,7 @@ final class RelayFeed {
             next = batch.last.next
             passed = true
         }
+        batcher?.flush(to: session.send)
         return passed
     }
 
@@ -163,10 +168,13 @@ final class RelayFeed {
 
     private func send(_ entry: Entry) {
         guard let gtid = entry.gtid, !skip.covers(gtid) else { return }
-        let events =
-            entry.kind == .transaction
-            ? skipped.adapted(entry.body) ?? IdempotentDefinitions.adapted(entry.body) : nil
-        session.send(events: events ?? entry.body)
+        if entry.kind == .transaction {
+            let events = skipped.adapted(entry.body) ?? IdempotentDefinitions.adapted(entry.body) ?? entry.body
+            if batcher == nil { session.send(events: events) } else { batcher?.append(events, to: session.send) }
+        } else {
+            batcher?.flush(to: session.send)
+            session.send(events: entry.body)
+        }
         sent.advance(to: gtid)
         sentEntries += 1
         sentBytes += UInt64(entry.body.readableBytes)

@@ -35,7 +35,8 @@ import Testing
         var isGalera = false
         return lines.filter { line in
             if line.hasPrefix("[") { isGalera = line == "[galera]" }
-            return !isGalera || line.hasPrefix("[") || line.hasPrefix("probe_interval_ms")
+            return !isGalera || line.hasPrefix("[")
+                || ["probe_interval_ms", "batch_apply"].contains(where: line.hasPrefix)
         }
     }
 

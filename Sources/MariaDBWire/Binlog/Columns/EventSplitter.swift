@@ -108,7 +108,7 @@ public final class EventSplitter {
             return false
         }
         let rows = UnsafeRawBufferPointer(rebasing: content[images.headBytes...])
-        guard images.fit(rows, table.layout) else { return false }
+        guard images.rowCount(in: rows, table.layout) != nil else { return false }
         output.writeVarint(index + 1)
         output.writeBytes(content.prefix(images.headBytes))
         table.add(rows, images, sections)

@@ -39,32 +39,33 @@ struct RowImages {
         guard present.contains(where: { !$0.isEmpty }) else { return nil }
     }
 
-    /// Whether `rows` are whole rows and nothing else.
-    func fit(_ rows: UnsafeRawBufferPointer, _ layout: RowLayout) -> Bool {
-        guard let base = rows.baseAddress?.assumingMemoryBound(to: UInt8.self) else { return true }
+    /// Nil unless `rows` are whole rows and nothing else.
+    func rowCount(in rows: UnsafeRawBufferPointer, _ layout: RowLayout) -> Int? {
+        guard let base = rows.baseAddress?.assumingMemoryBound(to: UInt8.self) else { return 0 }
         let end = rows.count
-        var at = 0
-        return layout.columns.withUnsafeBufferPointer { columns in
+        var (at, count) = (0, 0)
+        return layout.columns.withUnsafeBufferPointer { columns -> Int? in
             while at < end {
+                count += 1
                 for image in present {
                     let nulls = at
                     at += (image.count + 7) / 8
-                    guard at <= end else { return false }
+                    guard at <= end else { return nil }
                     for index in 0..<image.count
                     where base[nulls + index >> 3] >> UInt8(truncatingIfNeeded: index & 7) & 1 == 0 {
                         let column = columns[image[index]]
                         let width = Int(column.width)
-                        guard width <= end - at else { return false }
+                        guard width <= end - at else { return nil }
                         if column.kind == .variable {
                             let length = littleInteger(base + at, width)
-                            guard length <= end - at - width else { return false }
+                            guard length <= end - at - width else { return nil }
                             at += length
                         }
                         at += width
                     }
                 }
             }
-            return at == end
+            return at == end ? count : nil
         }
     }
 }

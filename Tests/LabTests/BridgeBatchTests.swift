@@ -1,0 +1,74 @@
+import Foundation
+import LabSupport
+import MariaDBClient
+import Testing
+
+/// Batched apply at a standby site.
+@Suite(.serialized)
+struct BridgeBatchTests {
+    private static let table = "CREATE TABLE t (id INT PRIMARY KEY, v INT)"
+
+    /// Runs the statements at the primary site while the standby's agent is offline.
+    private func writeBacklog(_ lab: BridgeLab, _ statements: [String]) throws {
+        lab.agentB.endAgent()
+        let client = try lab.a.nodes[0].client()
+        for statement in statements { try client.query(statement) }
+        try lab.agentB.start(.again)
+    }
+
+    private func inserts(_ ids: ClosedRange<Int>) -> [String] { ids.map { "INSERT INTO t VALUES (\($0), 0)" } }
+    private func writeSets(_ lab: BridgeLab) throws -> Int { try Int(lab.b.nodes[0].wsrep("last_committed")) ?? 0 }
+
+    @Test(arguments: [true, false]) func aBacklogIsBatchedUnlessThatIsSwitchedOff(isOn: Bool) throws {
+        let settings = ["galera": isOn ? [] : ["batch_apply = false"], "wal": ["flush_interval_ms = 500"]]
+        try BridgeTests.withBridge("bridge-batch", nodes: 1, settings: settings) { lab in
+            let before = try writeSets(lab)
+            try writeBacklog(lab, [Self.table] + inserts(1...600))
+            try lab.waitUntilEqualPositions(from: lab.a)
+            #expect(try lab.requireEqual() == 600)
+            let count = try writeSets(lab) - before
+            #expect(isOn ? count < 150 : count > 600, "\(count) write sets")
+        }
+    }
+
+    @Test func batchesKeepEveryKindOfChangeAndStopAtTheFailingTransaction() throws {
+        try BridgeTests.withBridge("bridge-batch-kinds", nodes: 2) { lab in
+            var statements = [
+                Self.table, "CREATE SEQUENCE s NOCACHE", "CREATE TABLE parent (id INT PRIMARY KEY, v BIGINT)",
+                "CREATE TABLE child (id INT PRIMARY KEY, p INT REFERENCES parent (id) ON DELETE CASCADE)",
+                "CREATE TABLE audit (id INT PRIMARY KEY)",
+                "CREATE TRIGGER note AFTER INSERT ON parent FOR EACH ROW INSERT INTO audit VALUES (NEW.id)",
+            ]
+            for id in 1...30 {
+                statements += [
+                    "INSERT INTO parent VALUES (\(id), 0)", "BEGIN", "INSERT INTO child (id, p) VALUES (\(id), \(id))",
+                    "SAVEPOINT a", "DELETE FROM child", "ROLLBACK TO a", "UPDATE parent SET v = v + 1", "COMMIT",
+                    "SET foreign_key_checks = \(id % 2)", "DELETE FROM parent WHERE id = \(id - 2)",
+                    "SET foreign_key_checks = 1",
+                ]
+                if id % 7 == 0 { statements.append("UPDATE parent SET v = NEXTVAL(s) WHERE id = \(id)") }
+                if id % 10 == 0 { statements.append("ALTER TABLE child ADD c\(id) INT") }
+            }
+            try writeBacklog(lab, statements)
+            try lab.waitUntilEqualPositions(from: lab.a)
+            try lab.requireEqual()
+
+            let standby = try lab.b.nodes.map { try $0.administrator() }
+            for session in standby {
+                try session.query("SET wsrep_on = OFF, sql_log_bin = 0")
+                try session.query("INSERT INTO shop.t VALUES (100, 1)")
+            }
+            try writeBacklog(lab, inserts(1...400))
+            try Lab.eventually("the applier has stopped") { try lab.site(lab.agentB)["state"] as? String == "faulted" }
+            for session in standby {
+                try Lab.eventually("exactly the transactions before the conflict are applied") {
+                    try session.query("SELECT COUNT(*) FROM shop.t WHERE v = 0").scalar == "99"
+                }
+                try session.query("DELETE FROM shop.t WHERE id = 100")
+            }
+            try Lab.run(Lab.agent, ["bridge", "retry", "--config", lab.agentB.configuration])
+            try lab.waitUntilEqualPositions(from: lab.a)
+            try lab.requireEqual()
+        }
+    }
+}
