@@ -22,9 +22,11 @@ public struct NodeRoute: Sendable, Hashable, Codable {
 
     /// Of a replica: false while its answers could differ from the leader's, or wait behind its applier. Nil from an older release.
     @OrNull public var takesReads: Bool?
+    /// The id of the drain that a primary announces before a planned move.
+    public var drain: UInt32?
 
     enum CodingKeys: String, CodingKey {
-        case number, node, term, database, address, reason, members
+        case number, node, term, database, address, reason, members, drain
         case clusterID = "cluster_id"
         case lagSeconds = "lag_seconds"
         case leaseMS = "lease_ms"
@@ -34,8 +36,9 @@ public struct NodeRoute: Sendable, Hashable, Codable {
     public init(
         clusterID: String, number: NodeNumber, node: String?, term: Term, database: String, address: String?,
         lagSeconds: Double? = nil, leaseMS: UInt64 = 0, reason: String = "", members: [String] = [],
-        takesReads: Bool? = nil
+        takesReads: Bool? = nil, drain: UInt32? = nil
     ) {
+        self.drain = drain
         self.takesReads = takesReads
         self.clusterID = clusterID
         self.number = number

@@ -16,6 +16,8 @@ public protocol ClusterInformation: Sendable {
 
     /// What a proxy elsewhere must know; nil when no proxy has a use for this node.
     func route() async -> NodeRoute?
+    /// Records which drain a standalone proxy has completed; 0 for none.
+    func proxyPolled(_ proxy: UInt32, drained: UInt32) async
 
     /// What the agent counts and measures, but for the API itself.
     func metrics() async -> [MetricFamily]

@@ -127,6 +127,7 @@ extension Node {
             leaseMS: UInt64(min(max(lease, .zero), Raft.leaseMax) / .milliseconds(1)),
             reason: isPrimary
                 ? "" : leader.map { "\($0) leads, and its database is not writable yet" } ?? "no member is leader",
-            members: raft.membership.members.map(\.api).filter { !$0.isEmpty }, takesReads: readableAddress != nil)
+            members: raft.membership.members.map(\.api).filter { !$0.isEmpty }, takesReads: readableAddress != nil,
+            drain: leadership.drain.announced)
     }
 }

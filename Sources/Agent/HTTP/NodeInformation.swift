@@ -45,6 +45,11 @@ final class NodeInformation: ClusterInformation {
     func galeraEndpoints() async -> [EndpointHealth] { await node.site?.bridge.endpointHealth ?? [] }
 
     func route() async -> NodeRoute? { await node.route }
+
+    func proxyPolled(_ proxy: UInt32, drained: UInt32) async {
+        await NodeLoop.run { [node] in node.leadership.drain.standaloneProxyPolled(proxy, completed: drained) }
+    }
+
     func metrics() async -> [MetricFamily] {
         await node.metrics + (proxy?.metrics ?? []) + ProcessMetrics.families()
     }

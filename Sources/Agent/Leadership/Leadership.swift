@@ -25,6 +25,7 @@ final class Leadership: NodePart {
     let context: NodeContext
     /// Nil on a witness.
     weak var writer: (any Leadable)?
+    let drain: ProxyDrain
     var counters = RaftCounters()
     /// Why an election that was due did not bring a leader.
     var lastElectionObstacle: String?
@@ -32,9 +33,12 @@ final class Leadership: NodePart {
     private var view: LeadershipView?
     private var transferWaiters: [CheckedContinuation<TransferObstacle?, Never>] = []
 
-    init(_ context: NodeContext) { self.context = context }
+    init(_ context: NodeContext) {
+        self.context = context
+        drain = ProxyDrain(context)
+    }
 
-    var isSwitchingOver: Bool { !transferWaiters.isEmpty }
+    var isSwitchingOver: Bool { !transferWaiters.isEmpty || drain.announced != nil }
 
     func setMayLead(_ able: Bool) {
         consensus.handle(.mayLead(able))
@@ -133,13 +137,16 @@ final class Leadership: NodePart {
         return behind > 100_000 ? "\(member.id) is \(behind) entries behind; wait until it has caught up" : nil
     }
 
-    /// Hands leadership over by plan: the database is drained first, so nothing is lost. (I9)
+    /// Hands leadership over by plan: the proxies and the database are drained first, so nothing is lost. (I9)
     ///
     /// - Parameter abandoning: Of a bridge: what is not in the log yet is given up.
     /// - Returns: nil when another node leads, else why it stayed.
     func switchover(to target: NodeNumber?, abandoning: Bool = false) async -> TransferObstacle? {
         guard consensus.raft.role == .leader else { return nil }
         guard let writer else { return .notLeader }
+        if writer.isPrimary, !abandoning { await drain.begin() }
+        defer { drain.end() }
+        guard consensus.raft.role == .leader else { return nil }
         let deadline = NodeLoop.eventLoop.scheduleTask(in: .seconds(30)) { [weak self] in
             NodeLoop.assumeIsolated { self?.transferEnded(.timedOut) }
         }

@@ -65,6 +65,7 @@ extension Node: NodeSpeaker {
         var report = PeerReport(
             applied: served.appliedLSN, last: raft.last, database: served.state, mayLead: raft.mayLead)
         report.term = raft.term
+        (report.drain, report.drained) = (leadership.drain.announced, leadership.drain.completed)
         report.lastTerm = raft.log.lastTerm
         report.eraStart = eraStart
         report.membership = consensus.replica.membershipLSN

@@ -37,6 +37,7 @@ final class ProxyTopology {
         guard view != told else { return }
         told = view
         proxy.update(view)
+        node.leadership.drain.watch(proxy)
     }
 
     /// Tells the proxy until when reads at the leader may count on its being the leader.
@@ -62,6 +63,7 @@ final class ProxyTopology {
             view.leader = ProxyView.Leader(address: now.address, epoch: epoch, followsSilence: followsSilence)
             view.reason = ""
             view.encryptsTunnels = context.reports[now.leader]?.content.nodeTLS == true
+            if let id = node.leadership.drain.current { view.beginDrain(id) }
             leaderlessSince = nil
         } else {
             leaderlessSince = leaderlessSince ?? Consensus.now

@@ -22,6 +22,7 @@ final class ClusterPoller: Service {
     }
 
     private static let interval = Duration.milliseconds(200)
+    private static let drainInterval = Duration.milliseconds(20)
     private static let retryInterval = Duration.milliseconds(500)
     private static let timeout = Duration.seconds(1)
     private static let answerBytesMax = 1 << 20
@@ -32,6 +33,9 @@ final class ClusterPoller: Service {
     private let state: Mutex<State>
     private let found: AsyncStream<String>
     private let finding: AsyncStream<String>.Continuation
+    /// Identifies this proxy to the members.
+    private let id = UInt32.random(in: 0 ... .max)
+    private let completedDrain: @Sendable () async -> UInt32?
     private let onChange: @Sendable (ProxyView) -> Void
     private let onLease: @Sendable (Duration) -> Void
 
@@ -43,11 +47,13 @@ final class ClusterPoller: Service {
     ///   - onLease: called with the time for which the leader is known to be the only one.
     init(
         members: [String], token: String?, trust: APITrust, rules: RouteTable.Rules, logger: Logger,
+        completedDrain: @escaping @Sendable () async -> UInt32?,
         onChange: @escaping @Sendable (ProxyView) -> Void, onLease: @escaping @Sendable (Duration) -> Void
     ) {
         self.token = token
         self.trust = trust
         self.logger = logger
+        self.completedDrain = completedDrain
         self.onChange = onChange
         self.onLease = onLease
         state = Mutex(State(table: RouteTable(rules)))
@@ -83,6 +89,7 @@ final class ClusterPoller: Service {
             var pause = Self.interval
             do {
                 let route = try await ask(member, client)
+                if route.drain != nil { pause = Self.drainInterval }
                 heard(
                     RouteTable.Answer(
                         route: route, askedAt: askedAt, roundTrip: Consensus.now.duration(since: askedAt)), member)
@@ -98,8 +105,9 @@ final class ClusterPoller: Service {
 
     private func ask(_ member: String, _ client: APICaller) async throws -> NodeRoute {
         let headers = ["accept": "application/json", "authorization": token.map { "Bearer \($0)" }]
+        let path = "/cluster/route?proxy=\(id)&drained=\(await completedDrain() ?? 0)"
         let (answer, body) = try await client.call(
-            APICaller.Request("GET", "/cluster/route", headers: headers), at: .url(APIAddress.url(member)),
+            APICaller.Request("GET", path, headers: headers), at: .url(APIAddress.url(member)),
             timeout: Self.timeout, bytesMax: Self.answerBytesMax)
         switch answer.status {
         case .ok: return try JSONDecoder().decode(NodeRoute.self, from: Data(body.readableBytesView))

@@ -80,6 +80,7 @@ struct RouteTable {
             view.leader = .init(
                 address: .tcp(host: target.host, port: target.port), epoch: epoch, followsSilence: followsSilence)
             view.reason = ""
+            if let id = primary.route.drain { view.beginDrain(id) }
             leaderlessSince = nil
         } else {
             leaderlessSince = leaderlessSince ?? now

@@ -36,7 +36,7 @@ package func runStandaloneProxy(configuration: Configuration) async throws {
             stalenessMax: bound > 0 ? .seconds(bound) : nil,
             nearestWindow: .milliseconds(configuration.proxy.nearestWindowMs),
             weights: ReadWeights.weights(configuration.proxy.readWeights)),
-        logger: logger
+        logger: logger, completedDrain: proxy.completedDrain
     ) { view in
         accounts.use(view)
         proxy.update(view)

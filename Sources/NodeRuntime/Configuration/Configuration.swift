@@ -160,6 +160,7 @@ package struct Configuration: Sendable, Equatable {
         package var readConsistency = ReadConsistency.causal
         package var maxConnections = 2_000
         package var failoverWaitMs = 10_000
+        package var drainTimeoutMs = 2_000
         package var causalTimeoutMs = 500
         package var staleReads = StaleReads.allow
         /// 0 for no bound.

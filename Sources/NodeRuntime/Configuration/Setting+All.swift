@@ -264,6 +264,9 @@ extension Setting {
             "proxy", "failover_wait_ms", \.proxy.failoverWaitMs, 0...600_000,
             "How long a statement waits for a new leader before the client gets an error."),
         .integer(
+            "proxy", "drain_timeout_ms", \.proxy.drainTimeoutMs, 0...10_000,
+            "How long a switchover waits for open transactions of the proxies' clients. The leader's value counts."),
+        .integer(
             "proxy", "causal_timeout_ms", \.proxy.causalTimeoutMs, 0...600_000,
             "How long a causal read waits for the local database. After that, the leader answers."),
         .choice(

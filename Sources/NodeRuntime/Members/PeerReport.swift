@@ -95,6 +95,10 @@ package struct PeerReport: Codable, Sendable {
     package var troubles: [ClusterStory.Line]?
     /// The file with transactions that only its database had, until a person has removed it.
     package var orphans: String?
+    /// The id of the drain that the leader announces before a planned move.
+    package var drain: UInt32?
+    /// The last drain that the member's proxy completed; nil if it has no proxy that can drain.
+    package var drained: UInt32?
 
     /// With what every release says.
     package init(applied: LSN, last: LSN, database: ServingState, mayLead: Bool) {

@@ -64,6 +64,15 @@ public final class MySQLProxy: Service {
     /// On a bridge with automatic failover, no command goes to the primary site after `deadline`. Nil sets no limit.
     public func setSiteLease(until deadline: NIODeadline?) { shared.setSiteLease(until: deadline) }
 
+    /// The id of the view's drain, once no session is busy at the leader.
+    public func completedDrain() async -> UInt32? {
+        guard let id = view.drain else { return nil }
+        for worker in workers {
+            guard (try? await worker.eventLoop.submit { worker.drain(id) }.get()) == true else { return nil }
+        }
+        return id
+    }
+
     /// How many clients there may be.
     public var connectionsMax: Int { configuration.connectionsMax }
 

@@ -56,6 +56,8 @@ public struct ProxyView: Sendable, Equatable {
     public var reason: String
     /// On a bridge: whether the primary site uses TLS for its Galera nodes, so that connections through tunnels do too.
     public var encryptsTunnels = false
+    /// The id of the drain that precedes a planned move.
+    public private(set) var drain: UInt32?
 
     public init(
         leader: Leader? = nil, replicas: [Replica] = [], reason: String = "the proxy has just started"
@@ -64,6 +66,9 @@ public struct ProxyView: Sendable, Equatable {
         self.replicas = replicas
         self.reason = reason
     }
+
+    /// Holds new statements for the leader, as between two leaders. Open transactions continue at the old one.
+    public mutating func beginDrain(_ id: UInt32) { (drain, leader, reason) = (id, nil, "a switchover is in progress") }
 
     func isReplica(_ address: BackendAddress) -> Bool { replicas.contains { $0.address == address } }
 }

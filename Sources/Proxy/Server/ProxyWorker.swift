@@ -47,6 +47,14 @@ package final class ProxyWorker: @unchecked Sendable {  // all state is confined
         for session in inOrder { session.viewChanged() }
     }
 
+    /// - Returns: whether all sessions can move to the next leader now.
+    func drain(_ id: UInt32) -> Bool {
+        guard view.drain == id else { return false }
+        let sessions = inOrder
+        for session in sessions { session.tell { $0.prepareForMove() } }
+        return !sessions.contains { $0.machine.needsOldLeader || $0.machine.leader?.step != nil }
+    }
+
     /// The same at every run, for simulations.
     private var inOrder: [ProxySession] { sessions.sorted { $0.key < $1.key }.map(\.value) }
 

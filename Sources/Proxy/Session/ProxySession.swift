@@ -92,7 +92,7 @@ final class ProxySession: ChannelInboundHandler, @unchecked Sendable {  // all s
             leaderEpoch: view.leader?.epoch,
             hasReplica: secret != .relayed && view.replicas.contains { mayTry($0.address) },
             isLeaderCertain: machine.consistency != .leader || worker.shared.trustsLeader,
-            hasLease: worker.shared.hasSiteLease)
+            hasLease: worker.shared.hasSiteLease, isDraining: view.drain != nil)
     }
 
     func carryOut(_ action: SessionMachine.Action) {

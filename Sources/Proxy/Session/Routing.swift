@@ -10,6 +10,8 @@ struct AvailableServers: Equatable {
     var isLeaderCertain = true
     /// False once the lease of a bridge's primary site has expired: another site may be taking the writes.
     var hasLease = true
+    /// The leader still takes writes, and waits for open transactions before a planned move.
+    var isDraining = false
 }
 
 /// Chooses the database for a command by what the session's connections hold.
@@ -35,7 +37,7 @@ extension SessionMachine {
         if replica?.isInTransaction == true {
             return summary.effects.isDisjoint(with: Self.foreignAtReplica) ? .to(.replica) : .refuse
         }
-        if leader?.holds.contains(.tableLocks) == true { return .to(.leader) }
+        if mustFinishAtLeader { return .to(.leader) }
         // Even if that server leads no more.
         if isInTransaction { return readsAhead(request) ? routeOfReads() ?? .to(.leader) : .to(.leader) }
         let leader: Route = servers.leaderEpoch == nil ? .awaitLeader : .to(.leader)

@@ -115,5 +115,12 @@ extension SessionMachine {
     var needsOldLeader: Bool { current?.place == .leader || mustFinishAtLeader }
 
     /// A switchover waits for the client to commit or to unlock its tables. So its statements must reach the server that leads no more.
-    var mustFinishAtLeader: Bool { leader.map { $0.isInTransaction || $0.holds.contains(.tableLocks) } ?? false }
+    var mustFinishAtLeader: Bool {
+        if leader?.isInTransaction == true || leader?.holds.contains(.tableLocks) == true { return true }
+        // SET TRANSACTION is the first statement of its transaction.
+        return servers.isDraining && leader?.holds.contains(.nextTransaction) == true
+    }
+
+    /// Fetches the session state that the leader has not reported, so that the next leader can get it.
+    mutating func prepareForMove() -> Action { phase == .ready && !needsOldLeader ? askLeader() ?? .wait : .wait }
 }

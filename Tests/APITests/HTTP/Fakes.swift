@@ -59,6 +59,7 @@ final class FakeCluster: ClusterInformation {
     }
     func galeraEndpoints() async -> [EndpointHealth] { state.withLock { $0.endpoints } }
     func route() async -> NodeRoute? { nil }
+    func proxyPolled(_ proxy: UInt32, drained: UInt32) async {}
     func metrics() async -> [MetricFamily] { [] }
     func traffic() async -> [String: MemberTraffic] { [:] }
     func writeRoute() async -> WriteRoute { state.withLock { $0.route } }

@@ -26,7 +26,15 @@ extension APIOperation {
         APIOperation(method: "GET", path: "/cluster/nodes", need: .status, summary: "Its members", answer: "Members"),
         APIOperation(
             method: "GET", path: "/cluster/route", need: .status, summary: "Where a proxy should send its clients",
-            answer: "Route", failures: [404]),
+            parameters: [
+                Parameter(
+                    name: "proxy", place: .query,
+                    description: "The proxy's random id. Planned moves wait for this proxy.",
+                    schema: #"{"type":"integer","minimum":0}"#),
+                Parameter(
+                    name: "drained", place: .query, description: "The id of the drain that the proxy has completed.",
+                    schema: #"{"type":"integer","minimum":0}"#),
+            ], answer: "Route", failures: [404]),
         APIOperation(
             method: "GET", path: "/events", need: .status, summary: "What happened here, the newest first",
             parameters: [

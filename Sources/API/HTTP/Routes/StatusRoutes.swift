@@ -11,7 +11,11 @@ struct StatusRoutes {
         router.get("/status") { _, _ in APIResponse.json(await cluster.status()) }
         router.get("/cluster") { _, _ in APIResponse.json(await cluster.cluster()) }
         router.get("/cluster/nodes") { _, _ in APIResponse.json(await cluster.cluster().members) }
-        router.get("/cluster/route") { _, _ in
+        router.get("/cluster/route") { request, _ in
+            let query = request.uri.queryParameters
+            if let proxy = query["proxy"].flatMap({ UInt32($0) }) {
+                await cluster.proxyPolled(proxy, drained: query["drained"].flatMap { UInt32($0) } ?? 0)
+            }
             guard let route = await cluster.route() else {
                 throw Problem(.notFound, status: 404, "This node has nothing to say about where clients should go.")
             }
