@@ -81,11 +81,13 @@ extension LabTests {
                 let write = WaitingWrite(leader, "INSERT INTO t VALUES (666)")
                 try waitUntilWaiting(leader)
                 let administrator = try leader.administrator()
-                let id =
-                    try administrator.query(
-                        "SELECT ID FROM information_schema.PROCESSLIST WHERE INFO LIKE 'INSERT INTO t%'"
-                    ).scalar ?? "0"
-                try administrator.query("KILL QUERY \(id)")
+                // A write of the agent itself may be waiting ahead of this one.
+                try Lab.eventually("the write is released") {
+                    let waiters = try administrator.query(
+                        "SELECT ID FROM information_schema.PROCESSLIST WHERE STATE LIKE 'Waiting for semi-sync ACK%'")
+                    for row in waiters.rows { try administrator.query("KILL QUERY \(row[0] ?? "0")") }
+                    return write.hasEnded
+                }
                 try Lab.eventually("the alarm is in /status") {
                     (try status(leader)["warnings"] as? [String] ?? []).contains { $0.contains("without their quorum") }
                 }
