@@ -33,7 +33,9 @@ final class ProxyDrain: NodePart {
         let deadline = ContinuousClock.now + .milliseconds(configuration.proxy.drainTimeoutMs)
         while announced == id, consensus.raft.role == .leader, !isComplete(id) {
             guard ContinuousClock.now < deadline, (try? await Task.sleep(for: Self.pollInterval)) != nil else {
-                return logger.notice("moving although not all proxies have drained within proxy.drain_timeout_ms")
+                return logger.notice(
+                    "the switchover stopped waiting for open transactions, so their clients may lose their connections; to wait longer, raise proxy.drain_timeout_ms"
+                )
             }
         }
     }
