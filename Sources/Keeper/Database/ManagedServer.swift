@@ -85,8 +85,12 @@ package struct ManagedServer: DatabaseServer {
         let process = try ServerProcess.spawn(
             [try Self.find("mariadbd"), paths.marker] + arguments, log: paths.errorLog)
         if await isUp(process, silentMax: .seconds(120)) {
-            let isCopy = try await threads.runIfActive { CopyReceiver.isUnused(paths.data) }
-            do { try await takeOverPositionOfCopy() } catch {
+            let isCopy: Bool
+            do {
+                isCopy = try await threads.runIfActive { CopyReceiver.isUnused(paths.data) }
+                try await takeOverPositionOfCopy()
+            } catch {
+                // Both throw when the agent is stopping, and nobody else knows of the process yet.
                 await process.stop()
                 throw error
             }
