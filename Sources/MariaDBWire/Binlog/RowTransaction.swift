@@ -16,9 +16,11 @@ struct RowTransaction {
 
     private static let skipReplicationFlag: UInt16 = 0x8000
     private static let statementEndFlag: UInt16 = 0x01
-    /// End of statement, `foreign_key_checks=0`, complete rows and `check_constraint_checks=0`: a replica sets these for
-    /// each statement. `unique_checks=0` is excluded, because it can put the whole transaction into InnoDB's bulk mode.
-    private static let allowedRowFlags: UInt16 = 0x01 | 0x02 | 0x08 | 0x80
+    /// End of statement, `foreign_key_checks=0`, `unique_checks=0`, complete rows and `check_constraint_checks=0`: a replica
+    /// sets these for each statement. A Galera node logs all writes of other nodes with `unique_checks=0`.
+    private static let allowedRowFlags: UInt16 = 0x01 | 0x02 | 0x04 | 0x08 | 0x80
+    /// An insert without foreign key checks and unique checks can put the whole transaction into InnoDB's bulk mode.
+    private static let bulkInsertFlags: UInt16 = 0x02 | 0x04
 
     /// Nil for any other transaction, and for bytes that cannot be decoded.
     init?(_ events: ByteBuffer) {
@@ -61,7 +63,8 @@ struct RowTransaction {
     private mutating func countRows(in event: Event) -> Bool {
         guard let layout = TableMapEvent.id(in: event.bytes).flatMap({ tables[$0] }),
             let flags: UInt16 = event.body.getInteger(at: event.body.readerIndex + 6, endianness: .little),
-            flags & ~Self.allowedRowFlags == 0
+            flags & ~Self.allowedRowFlags == 0,
+            event.header.type != .writeRowsV1 || flags & Self.bulkInsertFlags != Self.bulkInsertFlags
         else { return false }
         let count: Int? = event.body.withUnsafeReadableBytes { body in
             RowImages(body, images: RowSection.of(event.header.type).count, columns: layout.columns.count).flatMap {

@@ -39,7 +39,7 @@ import Testing
     }
 
     @Test func aBatchHasAllRowsInOrderAndTheLastGTID() throws {
-        let parts = [insert(1), insert(2, statement: "SAVEPOINT `a`"), insert(4, rows: 3, rowFlags: 3)]
+        let parts = [insert(1, rowFlags: 5), insert(2, statement: "SAVEPOINT `a`"), insert(4, rows: 3, rowFlags: 3)]
         let sent = batch(parts)
         let joined = try #require(RowTransaction(sent[0]))
         #expect(sent.count == 1 && joined.gtid.sequence == 4 && joined.rowCount == 5)
@@ -51,7 +51,7 @@ import Testing
         for other in [
             insert(2, domain: 2), insert(2, server: 2), insert(2, rows: 3_000), insert(2, flags: []),
             insert(2, flags: [.transactional, .ddl]), insert(2, flags: [.transactional, .preparedXA]),
-            insert(2, rowFlags: 5), insert(2, rowFlags: 0), insert(2, statement: "ROLLBACK TO `a`"),
+            insert(2, rowFlags: 7), insert(2, rowFlags: 0), insert(2, statement: "ROLLBACK TO `a`"),
             insert(2, statement: "DELETE FROM t"),
         ] {
             let transactions = [insert(1), other, insert(3)]
