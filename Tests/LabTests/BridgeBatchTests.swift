@@ -1,3 +1,4 @@
+import ClusterCore
 import Foundation
 import LabSupport
 import MariaDBClient
@@ -8,10 +9,12 @@ import Testing
 struct BridgeBatchTests {
     private static let table = "CREATE TABLE t (id INT PRIMARY KEY, v INT)"
 
-    /// Runs the statements at the primary site while the standby's agent is offline.
+    /// Runs the statements at the primary site while the standby's agent is offline. They run on a node that is not the
+    /// source, if there is one, because the source logs such writes differently.
     private func writeBacklog(_ lab: BridgeLab, _ statements: [String]) throws {
         lab.agentB.endAgent()
-        let client = try lab.a.nodes[0].client()
+        let source = try lab.nodeInUse(lab.agentA)
+        let client = try (lab.a.nodes.first { $0 !== source } ?? lab.a.nodes[0]).client()
         for statement in statements { try client.query(statement) }
         try lab.agentB.start(.again)
     }
@@ -20,14 +23,37 @@ struct BridgeBatchTests {
     private func writeSets(_ lab: BridgeLab) throws -> Int { try Int(lab.b.nodes[0].wsrep("last_committed")) ?? 0 }
 
     @Test(arguments: [true, false]) func aBacklogIsBatchedUnlessThatIsSwitchedOff(isOn: Bool) throws {
-        let settings = ["galera": isOn ? [] : ["batch_apply = false"], "wal": ["flush_interval_ms = 500"]]
-        try BridgeTests.withBridge("bridge-batch", nodes: 1, settings: settings) { lab in
+        let settings = ["galera": isOn ? [] : ["batch_apply = false"]]
+        try BridgeTests.withBridge("bridge-batch", nodes: isOn ? 2 : 1, settings: settings) { lab in
             let before = try writeSets(lab)
             try writeBacklog(lab, [Self.table] + inserts(1...600))
             try lab.waitUntilEqualPositions(from: lab.a)
             #expect(try lab.requireEqual() == 600)
             let count = try writeSets(lab) - before
             #expect(isOn ? count < 150 : count > 600, "\(count) write sets")
+        }
+    }
+
+    @Test func anIdleLinkSendsAtOnceAndABlockedApplierGetsLargerBatches() throws {
+        let settings = LabCluster.patientElections.merging(["wal": ["flush_interval_ms = 60000"]]) { $1 }
+        try BridgeTests.withBridge("bridge-pacing", nodes: 1, settings: settings) { lab in
+            let client = try lab.a.nodes[0].client()
+            for statement in [Self.table] + inserts(0...0) { try client.query(statement) }
+            try lab.waitUntilEqualPositions(from: lab.a, within: .seconds(20))
+
+            let blocker = try lab.b.nodes[0].administrator()
+            try blocker.query("BEGIN")
+            try blocker.query("SELECT * FROM shop.t FOR UPDATE")
+            let before = try writeSets(lab)
+            for statement in inserts(1...150) {
+                // At this pace, each transaction crosses the link alone.
+                try client.query("DO SLEEP(0.025)")
+                try client.query(statement)
+            }
+            try blocker.query("ROLLBACK")
+            try lab.waitUntilEqualPositions(from: lab.a)
+            #expect(try lab.requireEqual() == 151)
+            #expect(try writeSets(lab) - before < 120)
         }
     }
 
@@ -60,6 +86,11 @@ struct BridgeBatchTests {
             }
             try writeBacklog(lab, inserts(1...400))
             try Lab.eventually("the applier has stopped") { try lab.site(lab.agentB)["state"] as? String == "faulted" }
+            let last = try #require(GTIDPosition(try lab.a.position(lab.a.nodes[0]))?[1])
+            let conflict = try Lab.run(
+                Lab.agent, ["bridge", "conflict", "--config", lab.agentB.configuration], expecting: nil
+            ).output
+            #expect(conflict.contains("1-\(last.server)-\(last.sequence - 300)"), "\(conflict)")
             for session in standby {
                 try Lab.eventually("exactly the transactions before the conflict are applied") {
                     try session.query("SELECT COUNT(*) FROM shop.t WHERE v = 0").scalar == "99"

@@ -13,7 +13,8 @@ package final class BridgeCapture {
     package let intake: LogIntake
     private let logger: Logger
     private let batchEntriesMax: Int
-    private let flushInterval: TimeAmount
+    private let flushInterval: Duration
+    private var pacer: BatchPacer
     /// Above it nothing more is read, until every member has what the log holds and it can be cut. (`wal.max_size_mb`)
     private let logBytesMax: UInt64
     /// Called when the source was lost: by its ``BridgeDriver``.
@@ -28,7 +29,8 @@ package final class BridgeCapture {
         self.consensus = consensus
         self.logger = logger
         batchEntriesMax = min(configuration.wal.batchSize, Batch.entriesMax)
-        flushInterval = .milliseconds(Int64(configuration.wal.flushIntervalMs))
+        flushInterval = .milliseconds(configuration.wal.flushIntervalMs)
+        pacer = BatchPacer(delayMax: flushInterval)
         logBytesMax = UInt64(configuration.wal.maxSizeMB) << 20
         intake = LogIntake(consensus, holdsCommits: false, batchEntriesMax: batchEntriesMax)
         intake.onTransactions = { [weak self] in try self?.take($0) }
@@ -95,13 +97,20 @@ package final class BridgeCapture {
         }
         checkRoom()
         if isSettled || flush != nil { return }
-        flush = NodeLoop.eventLoop.assumeIsolated().scheduleTask(in: flushInterval) { [weak self] in
+        // While no site can receive them, larger batches save space in the log.
+        let delay = hasReceiver ? pacer.delay(now: Consensus.now) : flushInterval
+        flush = NodeLoop.eventLoop.assumeIsolated().scheduleTask(in: TimeAmount(delay)) { [weak self] in
             NodeLoop.assumeIsolated { self?.proposeGathered() }
         }
     }
 
+    private var hasReceiver: Bool {
+        consensus.raft.peers.contains { !consensus.raft.isSilent($0.peer, Consensus.now) }
+    }
+
     private func proposeGathered() {
         flush = nil
+        pacer.sent(now: Consensus.now)
         do { try intake.propose() } catch { intake.end("a transaction can't be proposed: \(error)") }
     }
 

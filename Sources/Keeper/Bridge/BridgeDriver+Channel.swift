@@ -38,6 +38,7 @@ extension BridgeDriver {
         guard let channel = seen.channel else {
             return handle(.channelLost(endpoint.id, reason: "\(endpoint.name) has no channel any more"))
         }
+        relay.applierReached(seen.slavePosition)
         guard !channel.isApplying || channel.io == .stopped else { return }
         self.channelStartedAt = nil
         let isSynced = [.healthy, .degraded].contains(endpoint.tracker.assessment.verdict)

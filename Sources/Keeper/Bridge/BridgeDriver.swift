@@ -118,7 +118,7 @@ package final class BridgeDriver {
 
     /// This member's cluster, as the membership knows it.
     package var identity: GaleraIdentity? { consensus.raft.membership[settings.number]?.galera }
-    var otherDomains: Set<UInt32> {
+    package var otherDomains: Set<UInt32> {
         Set(consensus.raft.membership.members.filter { $0.number != settings.number }.compactMap(\.galera?.domain))
     }
 

@@ -15,7 +15,7 @@ package struct AppendCompression: BulkPayloads {
     private let recent = RecentLayouts()
 
     /// Columns of a few rows don't compress better than rows.
-    static let groupBytesMin = 16 << 10
+    static let groupBytesMin = 2 << 10
 
     package init(codec: Codec) { self.codec = codec }
 

@@ -44,6 +44,9 @@ package final class Relay {
         return position
     }
 
+    /// Lets batches grow while the applier is behind.
+    package func applierReached(_ position: GTIDPosition) { for feed in feeds.values { feed.applierReached(position) } }
+
     package var sessionCount: Int { feeds.count }
     /// Since the agent started.
     package var sentEntries: UInt64 { feeds.values.reduce(endedEntries) { $0 + $1.sentEntries } }

@@ -27,8 +27,13 @@ final class RelayFeed {
     private let failed: @NodeLoop (any Error) -> Void
     /// What the replica has already; those transactions are passed over.
     private let skip: GTIDPosition
-    /// Nil sends each transaction alone. It holds nothing between two turns of the loop.
+    /// Nil sends each transaction alone.
     private var batcher: ApplyBatcher?
+    /// The applier has earlier batches to work on, so the next one may grow meanwhile.
+    private var isApplierBehind = false
+    private var sentAtLastProbe = GTIDPosition()
+    private var batchDeadline: Scheduled<Void>?
+    private static let batchDelayMax = TimeAmount.milliseconds(200)
     private var next: LSN?
     private var committed: LSN = .zero
     private var busy = false
@@ -133,8 +138,28 @@ final class RelayFeed {
             next = batch.last.next
             passed = true
         }
-        batcher?.flush(to: session.send)
+        if isApplierBehind { flushBatchLater() } else { batcher?.flush(to: session.send) }
         return passed
+    }
+
+    /// Takes the position from a probe. A replica stores events as fast as they come, so only this shows its backlog.
+    func applierReached(_ position: GTIDPosition) {
+        isApplierBehind = !position.covers(sentAtLastProbe)
+        sentAtLastProbe = sent
+        flushBatch()
+    }
+
+    private func flushBatchLater() {
+        guard batchDeadline == nil else { return }
+        batchDeadline = NodeLoop.eventLoop.assumeIsolated().scheduleTask(in: Self.batchDelayMax) { [weak self] in
+            NodeLoop.assumeIsolated { self?.flushBatch() }
+        }
+    }
+
+    private func flushBatch() {
+        batchDeadline.take()?.cancel()
+        batcher?.flush(to: session.send)
+        session.flush()
     }
 
     private func serve(_ batch: Batch) -> Bool {

@@ -140,7 +140,9 @@ final class BulkReceiver {
         let job = DecompressionJob(frame: waiting.frame, decompressor: decompressor, content: payloads)
         guard let network else { return }
         let loopBound = NIOLoopBound(self, eventLoop: network.eventLoop)
-        CompressionThreads.run(on: network.eventLoop, job.run) { result, _ in loopBound.value.finished(result) }
+        CompressionThreads.run(on: network.eventLoop, bytes: waiting.frame.rawBytes, job.run) { result, _ in
+            loopBound.value.finished(result)
+        }
     }
 
     private func finished(_ result: Result<[ByteBuffer], BulkError>) {

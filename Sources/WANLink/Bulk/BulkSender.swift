@@ -225,7 +225,7 @@ final class BulkSender {
             groups: peerKnowsGroups)
         let session = session
         let loopBound = NIOLoopBound(self, eventLoop: eventLoop)
-        CompressionThreads.run(on: eventLoop, job.run) { result, time in
+        CompressionThreads.run(on: eventLoop, bytes: workingBytes, job.run) { result, time in
             loopBound.value.finished(result, time, session: session)
         }
     }
