@@ -6,6 +6,7 @@
 #                             over an emulated line, beside MariaDB's own replication; needs root. --help says the rest
 #   scripts/bench.sh proxy    [--json] [--seconds S] [--rounds N] [--threads 1,16,64] [--works a,b] [--idle N] [--tunnel]
 #   scripts/bench.sh bridge   [--json] [--seconds S] [--rounds N] [--threads N] [--round-trip MS] [--moves N] [--switchovers N]
+#                             [--parts backlog delay memory primary] [--nodes N] [--rate N] [--gigabytes N]; all but primary need root
 #   scripts/bench.sh copy     [--json] [--gigabytes N] [--clients N]
 #   scripts/bench.sh site-copy [--json] [--gigabytes N] [--nodes N] [--megabits N] [--cuts N]
 #   scripts/bench.sh restore  [--json] [--gigabytes N] [--nodes N]

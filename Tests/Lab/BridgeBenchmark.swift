@@ -10,6 +10,13 @@ struct BridgeBenchmark: ParsableCommand {
             "Two Galera clusters over an emulated WAN: what the bridge costs the primary, how late it is, how quickly it moves."
     )
 
+    enum Part: String, CaseIterable, ExpressibleByArgument { case backlog, delay, memory, primary }
+
+    @Option(parsing: .upToNextOption, help: "What to measure. primary: its throughput, lost nodes and switchovers.")
+    var parts = Part.allCases
+    @Option(help: "Nodes of each cluster, 1 ms apart, for backlog, delay and memory.") var nodes = 2
+    @Option(help: "Size of the backlog for memory. The run needs eight times that on the disk.") var gigabytes = 5.0
+    @Option(help: "Transactions a second of the steady load for delay.") var rate = 1_000
     @Option(help: "Seconds of each run.") var seconds = 8
     @Option(help: "Runs of each; the median counts. 0: no throughput.") var rounds = 3
     @Option(help: "Client threads.") var threads = 8
@@ -18,7 +25,29 @@ struct BridgeBenchmark: ParsableCommand {
     @Option(help: "Planned switchovers, there and back.") var switchovers = 6
     @Flag(help: "One JSON object a line.") var json = false
 
+    func validate() throws {
+        guard (2...8).contains(nodes) else { throw ValidationError("--nodes must be between 2 and 8") }
+    }
+
     func run() throws {
+        if parts != [.primary] { try measureStandby() }
+        if parts.contains(.primary) { try measurePrimary() }
+    }
+
+    private func measureStandby() throws {
+        if let obstacle = PacketWAN.obstacle {
+            return progress("cannot measure backlog, delay and memory: \(obstacle)")
+        }
+        let standby = try StandbyBenchmark(nodes: nodes, roundTrip: .milliseconds(roundTrip), seconds: seconds)
+        defer { standby.remove() }
+        progress("starting two Galera clusters with 1 ms between their nodes")
+        try standby.start()
+        if parts.contains(.backlog), rounds > 0 { try report(standby.backlog(rounds: rounds)) }
+        if parts.contains(.delay) { try report(standby.delay(rate: rate)) }
+        if parts.contains(.memory) { try report(standby.memory(gigabytes: gigabytes)) }
+    }
+
+    private func measurePrimary() throws {
         let lab = try BridgeLab(
             name: "bench-bridge", settings: ["log": ["level = \"info\""]],
             wan: .wan(roundTrip: .milliseconds(roundTrip), megabits: 100))
@@ -50,15 +79,12 @@ struct BridgeBenchmark: ParsableCommand {
         var delays: [Double] = []
         for round in 1...rounds {
             progress("round \(round) of \(rounds)")
-            for line in lab.lines {
-                line.setRefusing(true)
-                line.cut()
-            }
+            lab.setLink(isUp: false)
             with.append(try bench.run(threads: threads, seconds: seconds))
             lab.agentA.signalAgent(SIGSTOP)
             without.append(try bench.run(threads: threads, seconds: seconds))
             lab.agentA.signalAgent(SIGCONT)
-            for line in lab.lines { line.setRefusing(false) }
+            lab.setLink(isUp: true)
             try lab.waitUntilEqualPositions(from: lab.a, within: .seconds(300))
         }
         let flow = BridgeFlow(lab: lab)

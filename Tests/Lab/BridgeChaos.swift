@@ -13,11 +13,12 @@ struct BridgeChaos: ParsableCommand {
     @Option(help: "Repeats a run.") var seed: UInt64 = UInt64.random(in: 0 ... .max)
     @Option(help: "How many nodes a cluster has.") var nodes = 3
     @Option(help: "How many clients write meanwhile; one for each node and proxy if not given.") var clients: Int?
-    @Option(help: "Microseconds that a client rests after a write, so that the other site can keep up.")
+    @Option(help: "Microseconds that a client rests after a write.")
     var rest: UInt32 = 10_000
     @Option(help: "Only these faults, separated by commas.") var only: String?
     @Option(help: "Ends after so many minutes, if faults are left then.") var minutes: Double?
     @Flag(help: "Adds a witness, so that failover is automatic.") var witness = false
+    @Flag(inversion: .prefixedNo, help: "Keeps the standby site behind, so that faults hit batches.") var backlog = true
     @Flag(help: "Clients use only the proxies of both sites.") var throughProxy = false
     @Flag(help: "One JSON object a line.") var json = false
     @Flag(help: "Leave the folder of the run.") var keep = false
@@ -43,11 +44,13 @@ struct BridgeChaos: ParsableCommand {
         workload.start()
         let truth = BridgeTruth(lab: lab, workload: workload)
         truth.start()
+        let standingBacklog = backlog ? StandingBacklog(lab: lab) : nil
         let plan = try wanted() ?? injector.plan(faults)
         let end = Workload.now + (minutes ?? .infinity) * 60
         var done = 0
         for (index, fault) in plan.enumerated() where Workload.now < end {
             done += 1
+            try standingBacklog?.waitForBatch()
             let mark = Workload.now
             let before = workload.acknowledgedCount
             do {
@@ -74,6 +77,7 @@ struct BridgeChaos: ParsableCommand {
         }
         truth.stop()
         workload.stop()
+        if let samples = standingBacklog?.stop() { report(samples) }
         try lab.waitUntilEqualPositions(from: try lab.primary().cluster)
         let rows = try lab.requireEqual()
         let audit = BridgeAudit(lab: lab, workload: workload)
@@ -91,6 +95,12 @@ struct BridgeChaos: ParsableCommand {
                 "\(done) faults, seed \(seed): acknowledged \(workload.acknowledgedCount), only in exports \(exported), lost 0; \(rows) rows equal on "
                     + "\(lab.clusters.flatMap(\.nodes).count) nodes")
         }
+    }
+
+    private func report(_ samples: StandingBacklog.Samples) {
+        progress(
+            "median backlog \(Int(samples.backlogs.percentile(0.5))) transactions, "
+                + "median batch \(samples.batchSizes.percentile(0.5).rounded(1))")
     }
 
     private func wanted() throws -> [BridgeFault]? {

@@ -229,6 +229,15 @@ public final class LabNode: @unchecked Sendable {
     /// The warnings of `/status`, one a line.
     public func warnings() throws -> String { try status().warnings?.joined(separator: "\n") ?? "" }
 
+    /// - Parameter series: The metric's name with its labels.
+    public func metric(_ series: String) throws -> Double {
+        let lines = String(decoding: try http("GET", "/metrics").body, as: UTF8.self).split(separator: "\n")
+        guard let line = lines.first(where: { $0.hasPrefix(series + " ") }),
+            let value = Double(line.dropFirst(series.count + 1))
+        else { throw LabError("\(id) has no metric \(series)") }
+        return value
+    }
+
     /// - Parameter timeout: Short for whoever asks one node after the other.
     public func status(timeout: TimeInterval = 30) throws -> LabStatus {
         let answer = try http("GET", "/status", timeout: timeout)

@@ -14,6 +14,8 @@ public struct Sysbench: Sendable {
     public var work = "oltp_write_only"
     public var tables = 4
     public var rows = 10_000
+    /// With AUTO_INCREMENT, Galera leaves gaps between ids, and many updates find no row.
+    public var generatesIDs = true
     /// In front of the command line of a run.
     public var prefix: [String] = []
 
@@ -26,7 +28,7 @@ public struct Sysbench: Sendable {
         [
             work, "--db-driver=mysql", "--mysql-host=\(host)", "--mysql-port=\(port)",
             "--mysql-user=\(LabNode.user)", "--mysql-password=\(LabNode.password)", "--mysql-db=\(LabNode.schema)",
-            "--tables=\(tables)", "--table-size=\(rows)",
+            "--tables=\(tables)", "--table-size=\(rows)", "--auto-inc=\(generatesIDs ? "on" : "off")",
         ]
     }
 

@@ -140,12 +140,9 @@ public struct BridgeFaultInjector {
             usleep(someTime())
             try agent.start(.again)
         case .linkCut:
-            for line in lab.lines {
-                line.setRefusing(true)
-                line.cut()
-            }
+            lab.setLink(isUp: false)
             usleep(someTime())
-            for line in lab.lines { line.setRefusing(false) }
+            lab.setLink(isUp: true)
         case .linkHangs:
             for line in lab.lines { line.setBlackHole(true) }
             usleep(someTime())

@@ -1,10 +1,13 @@
 import Foundation
 import MariaDBClient
 
-/// A row every 20 ms into the primary site's cluster, and when each arrives in the other: how late the bridge is, and for how long nothing
+/// Rows at a steady pace into the primary site's cluster, and when each arrives in the other: how late the bridge is, and for how long nothing
 /// arrives.
 public final class BridgeFlow: @unchecked Sendable {
     private let lab: BridgeLab
+    private let writeInterval: Duration
+    private let pollInterval: Duration
+    private let delayMin: Duration?
     private let lock = NSLock()
     private var sent: [UInt64: Double] = [:]
     private var acknowledgedAt: [Double] = []
@@ -14,7 +17,16 @@ public final class BridgeFlow: @unchecked Sendable {
     private var next: UInt64 = 1
     private var first: UInt64 = 1
 
-    public init(lab: BridgeLab) { self.lab = lab }
+    /// - Parameter delayMin: The link's delay. No row is polled for earlier, which saves processor time.
+    public init(
+        lab: BridgeLab, writeInterval: Duration = .milliseconds(20), pollInterval: Duration = .milliseconds(20),
+        delayMin: Duration? = nil
+    ) {
+        self.delayMin = delayMin
+        self.lab = lab
+        self.writeInterval = writeInterval
+        self.pollInterval = pollInterval
+    }
 
     public static func prepare(_ cluster: GaleraCluster) throws {
         let session = try cluster.anyNode().client()
@@ -45,7 +57,7 @@ public final class BridgeFlow: @unchecked Sendable {
     private var isStopped: Bool { lock.withLock { stopped } }
 
     /// Sessions to a node of the cluster; another one after each failure.
-    private func keep(_ cluster: GaleraCluster, _ work: (SQLSession) throws -> Void) {
+    private func keep(_ cluster: GaleraCluster, every interval: Duration, _ work: (SQLSession) throws -> Void) {
         var session: SQLSession?
         var attempt = 0
         while !isStopped {
@@ -56,7 +68,7 @@ public final class BridgeFlow: @unchecked Sendable {
                         readTimeout: .seconds(2), connectTimeout: .seconds(1))
                 }
                 if let session { try work(session) }
-                usleep(20_000)
+                usleep(UInt32(interval / .microseconds(1)))
             } catch {
                 session?.close()
                 session = nil
@@ -67,7 +79,7 @@ public final class BridgeFlow: @unchecked Sendable {
     }
 
     private func write() {
-        keep(lab.a) { session in
+        keep(lab.a, every: writeInterval) { session in
             let id = lock.withLock {
                 defer { next += 1 }
                 return next
@@ -82,7 +94,10 @@ public final class BridgeFlow: @unchecked Sendable {
 
     private func read() {
         var seen = first - 1
-        keep(lab.b) { session in
+        keep(lab.b, every: pollInterval) { session in
+            if let delayMin, lock.withLock({ Workload.now - (sent[seen + 1] ?? .infinity) }) < delayMin / .seconds(1) {
+                return
+            }
             for row in try session.query("SELECT id FROM beats WHERE id > \(seen) ORDER BY id").rows {
                 guard let text = row[0], let id = UInt64(text) else { continue }
                 seen = max(seen, id)

@@ -22,16 +22,20 @@ public final class BridgeLab: @unchecked Sendable {
     ///   - timeouts: of the clusters' group communication.
     ///   - peerPorts: of the two agents; free ones if nil.
     ///   - program: that the two agents run.
+    ///   - place: of each cluster's nodes, counted from 0.
     public init(
         name: String, nodes: Int = 3, witness wantsWitness: Bool = false, settings: [String: [String]] = [:],
         serverOptions: [String] = [], timeouts: String = GaleraCluster.quick, wan line: Line? = nil,
-        peerPorts: (a: Int, b: Int)? = nil, program: String = Lab.agent
+        peerPorts: (a: Int, b: Int)? = nil, program: String = Lab.agent,
+        place: (Int) -> GaleraNode.Place = { _ in .loopback }
     ) throws {
         folder = try Lab.makeFolder(name)
         a = try GaleraCluster(
-            name: "a", number: 1, folder: folder, nodes: nodes, options: serverOptions, timeouts: timeouts)
+            name: "a", number: 1, folder: folder, nodes: nodes, options: serverOptions, timeouts: timeouts, place: place
+        )
         b = try GaleraCluster(
-            name: "b", number: 2, folder: folder, nodes: nodes, options: serverOptions, timeouts: timeouts)
+            name: "b", number: 2, folder: folder, nodes: nodes, options: serverOptions, timeouts: timeouts, place: place
+        )
         agentA = try LabNode(id: "agent-a", folder: folder + "/agent-a", peerPort: peerPorts?.a)
         agentB = try LabNode(id: "agent-b", folder: folder + "/agent-b", peerPort: peerPorts?.b)
         (agentA.agent, agentB.agent) = (program, program)
@@ -61,7 +65,6 @@ public final class BridgeLab: @unchecked Sendable {
             "database": [
                 "user = \"\(GaleraTemplate.user)\"", "password = \"\(GaleraTemplate.password)\"", "managed = false",
             ],
-            "wal": ["flush_interval_ms = 20"],
             "cluster": LabCluster.quickElections["cluster"] ?? [],
             "galera": ["probe_interval_ms = 300"],
             "log": ["level = \"debug\""],
@@ -70,7 +73,7 @@ public final class BridgeLab: @unchecked Sendable {
         guard let cluster else { return }
         var text = try String(contentsOfFile: agent.configuration, encoding: .utf8)
         for node in cluster.nodes {
-            text += "\n[[galera.endpoint]]\nhost = \"127.0.0.1\"\nport = \(node.port)\n"
+            text += "\n[[galera.endpoint]]\nhost = \"\(node.place.host)\"\nport = \(node.port)\n"
         }
         try text.write(toFile: agent.configuration, atomically: true, encoding: .utf8)
     }
@@ -121,6 +124,14 @@ public final class BridgeLab: @unchecked Sendable {
         try agent.start(.join(joinAddress))
         try waitUntil(agent, is: "replica")
         return (agent, cluster)
+    }
+
+    /// Resets and refuses all connections between the sites, or allows them again.
+    public func setLink(isUp: Bool) {
+        for line in lines {
+            line.setRefusing(!isUp)
+            if !isUp { line.cut() }
+        }
     }
 
     public var joinAddress: String { lines.first.map { "127.0.0.1:\($0.port)" } ?? agentA.address }

@@ -4,10 +4,10 @@ import MariaDBClient
 
 /// Data directories of stopped one-node Galera clusters, made once a machine: a cluster that starts from copies of one needs no state
 /// transfer, so three nodes are there in seconds.
-enum GaleraTemplate {
+public enum GaleraTemplate {
     /// The account of the agents and of the lab, in every template.
-    static let user = "wolfscale"
-    static let password = "wolfscale-secret"
+    public static let user = "wolfscale"
+    public static let password = "wolfscale-secret"
 
     private static let lock = NSLock()
 

@@ -98,6 +98,7 @@ public final class PacketWAN: HostNetwork {
             try NetworkNamespace.ip("link set \(device) up")
             try namespace.ip("addr add \(subnet).\(ours + 2)/30 dev eth0")
             try namespace.ip("link set eth0 up")
+            if site > 1 { try namespace.ip("route add \(subnet).17 via \(subnet).\(ours + 1)") }
             try NetworkNamespace.ip("route add \(subnet).\(site) via \(subnet).\(ours + 2)")
         } catch {
             close(tun)
@@ -109,6 +110,8 @@ public final class PacketWAN: HostNetwork {
     public func namespace(_ site: Site) -> NetworkNamespace { namespaces[site.number - 1] }
     /// The site's one address: over the line from the others, directly from the caller's namespace.
     public func address(_ site: Site) -> String { "\(subnet).\(site.number)" }
+    /// An address in the caller's namespace that every site reaches directly.
+    public var callerAddress: String { "\(subnet).17" }
     /// In front of a command line, to run it there.
     public func prefix(_ site: Site) -> [String] { namespace(site).prefix }
 
