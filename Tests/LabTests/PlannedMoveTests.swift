@@ -38,6 +38,19 @@ struct PlannedMoveTests {
         }
     }
 
+    @Test func betweenSites() throws {
+        let settings = LabCluster.patientElections.merging(Self.proxy) { $0 + $1 }
+        try LabTests.withCluster("moves-sites", nodes: 0, settings: settings) { cluster in
+            let lab = try SiteLab(cluster, witness: false)
+            let sites = ["east", "west"]
+            let hosts = sites.map { lab.hosts($0)[1] }
+            try requireNoErrors(of: hosts.map { host in { try host.proxyClient() } }) { number in
+                try cluster.command(hosts[0], ["switchover", "--site", sites[number % 2]])
+                try lab.requireVoters(at: sites[number % 2])
+            }
+        }
+    }
+
     private typealias Connect = @Sendable () throws -> SQLSession
 
     private final class Client: Sendable {
