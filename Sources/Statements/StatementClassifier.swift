@@ -29,6 +29,7 @@ public struct StatementClassifier {
             summary.after = another.after ?? summary.after
             summary.softRange = summary.softRange ?? another.softRange
             summary.hasOwnSettings = summary.hasOwnSettings || another.hasOwnSettings
+            summary.syncsReads = summary.syncsReads == true || another.syncsReads == true ? true : nil
             summary.mayMakeTables = summary.mayMakeTables || another.mayMakeTables
             switch (summary.verb, another.verb) {
             case (.select, .select): break
@@ -342,13 +343,20 @@ extension StatementClassifier {
     /// `SET STATEMENT name = value, … FOR …`: goes where the statement behind FOR goes.
     private mutating func statementWithSettings() -> StatementSummary {
         var settings = StatementSummary(verb: .other, route: .replica)
+        var previousWord = ""
         while let (token, keyword) = advance() {
             if keyword == .for {
                 guard var summary = statement() else { break }
                 summary.route = max(summary.route, settings.route)
                 summary.effects.formUnion(settings.effects)
                 summary.hasOwnSettings = true
+                summary.syncsReads = summary.syncsReads ?? settings.syncsReads
                 return summary
+            }
+            if token.kind == .word || token.kind == .number {
+                let word = String(decoding: bytes[token.range], as: UTF8.self).lowercased()
+                settings.syncsReads = SyncWait.syncsReads(variable: previousWord, value: word) ?? settings.syncsReads
+                previousWord = word
             }
             // A replica must stay read-only. The rest is only for what drivers never send.
             let isPlain =

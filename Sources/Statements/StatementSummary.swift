@@ -69,6 +69,8 @@ public struct StatementSummary: Equatable, Sendable {
     public var isSingle = true
     /// `SET STATEMENT … FOR …`: the server tells the temporary values as if the session had them from now on.
     public var hasOwnSettings = false
+    /// Whether `SET STATEMENT wsrep_sync_wait = …` asks for a fresh read; nil without it.
+    public var syncsReads: Bool?
     /// CALL and what was not looked at: temporary tables may have come into being unseen.
     public var mayMakeTables = false
     /// FOUND_ROWS(): a statement that failed leaves what it tells as it was.

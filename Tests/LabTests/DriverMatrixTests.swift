@@ -19,6 +19,52 @@ extension LabTests {
             try requireOneServer(DriverProgram.all().filter(\.isOptional))
         }
 
+        @Test(.needs(.drivers)) func everyDriverReadsWhatAnotherConnectionWrote() throws {
+            let folder = try Lab.makeFolder("drivers")
+            defer { try? FileManager.default.removeItem(atPath: folder) }
+            let programs = try DriverProgram.all().filter { !$0.isOptional }.map { try $0.built(in: folder) }
+            try LabTests.withCluster("pooled", settings: LabCluster.patientProxied) { cluster in
+                try requireNoMisses(
+                    programs, through: cluster.followers()[0], primary: cluster.leader().administrator())
+            }
+            try BridgeTests.withBridge("pooled-bridge", nodes: 1, settings: LabCluster.patientProxied) { lab in
+                try requireNoMisses(programs, through: lab.agentB, primary: lab.a.nodes[0].administrator())
+            }
+        }
+
+        private func requireNoMisses(_ programs: [DriverProgram], through proxy: LabNode, primary: SQLSession) throws {
+            let count = 1_000
+            try primary.query("GRANT ALL PRIVILEGES ON `pooled\\_%`.* TO \(LabNode.user)@'%'")
+            for index in programs.indices {
+                try primary.query("CREATE DATABASE pooled_\(index)")
+                try primary.query("CREATE TABLE pooled_\(index).pooled (id INT PRIMARY KEY)")
+            }
+            _ = try Lab.eventually("the tables have arrived") {
+                try proxy.proxyClient().query("SELECT * FROM pooled_\(programs.count - 1).pooled")
+            }
+            var runs: [DriverRun] = []
+            defer { for run in runs { run.end() } }
+            for (index, program) in programs.enumerated() {
+                let environment = [
+                    "HOST": proxy.host, "PORT": "\(proxy.proxyPort)", "DB_USER": LabNode.user,
+                    "DB_PASSWORD": LabNode.password, "DB_NAME": "pooled_\(index)", "POOLED": "\(count)",
+                ]
+                runs.append(
+                    try DriverRun(
+                        program.command, environment: program.environment.merging(environment) { $1 },
+                        output: "\(proxy.folder)/pooled.\(index)"))
+            }
+            try Lab.eventually("the programs have ended", within: .seconds(400), every: .milliseconds(100)) {
+                !runs.contains(where: \.isRunning)
+            }
+            for (program, run) in zip(programs, runs) {
+                let (total, misses) = (run.lines.count, run.lines.filter { !$0.contains("found") })
+                #expect(total == count && misses.isEmpty, "\(program.name): \(misses.prefix(3))")
+            }
+            let local = try proxy.metric("wolfscale_proxy_commands_total{route=\"replica\"}")
+            #expect(local > Double(count * programs.count / 2), "most reads must stay local")
+        }
+
         private func requireOneServer(_ sources: [DriverProgram]) throws {
             try #require(!sources.isEmpty)
             let folder = try Lab.makeFolder("drivers")

@@ -195,7 +195,7 @@ private let lost = BackendEnd.lost("the server closed the connection")
         var packet = ByteBuffer()
         packet.writePacket(ByteBuffer(string: "\u{3}SELECT v FROM kv"), sequence: 0)
         guard case .run(let step, at: .replica) = session.machine.begin(packet, isWhole: true),
-            step.purpose == .awaitPosition(session.machine.position)
+            step.purpose == .awaitPosition(session.machine.position, isOwn: true)
         else {
             Issue.record("the replica is not waited for")
             return

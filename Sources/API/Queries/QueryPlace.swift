@@ -49,8 +49,9 @@ enum QueryPlace: Hashable {
             case .anywhere: !offer.hasLeaderElsewhere
             case .asBefore, .leader: false
             }
-        if mayStay, consistency != .leader, offer.isReadableHere, offer.hasLeaderElsewhere || offer.allowsStaleReads {
-            self = .here(waitingFor: consistency == .causal && !after.isEmpty ? after : nil)
+        if mayStay, !consistency.seesAllWrites, offer.isReadableHere, offer.hasLeaderElsewhere || offer.allowsStaleReads
+        {
+            self = .here(waitingFor: consistency != .eventual && !after.isEmpty ? after : nil)
         } else {
             self = offer.hasLeaderElsewhere ? .leader : .nowhere
         }

@@ -39,7 +39,7 @@ public struct QueryService: Sendable {
             onRunning(query)
             let first = await query.first()
             if case .behind? = first.end { return try forward(places, wasForwarded) }
-            if places.leads, consistency == .leader, await !cluster.holdsLease() {
+            if places.leads, consistency.seesAllWrites, await !cluster.holdsLease() {
                 query.stop()
                 throw .unavailable(
                     "This node is not certain that it is still the only leader. Nothing was read.", retryAfterSeconds: 1

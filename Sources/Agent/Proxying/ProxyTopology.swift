@@ -1,4 +1,5 @@
 import ClusterCore
+import Keeper
 import NIOCore
 import NodeRuntime
 import Probes
@@ -68,6 +69,7 @@ final class ProxyTopology {
         } else {
             leaderlessSince = leaderlessSince ?? Consensus.now
         }
+        view.bridgedDomains = node.site?.bridge.otherDomains
         view.replicas = replica.map { [ProxyView.Replica(address: $0)] } ?? []
         return view
     }

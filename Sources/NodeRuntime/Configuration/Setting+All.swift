@@ -103,7 +103,8 @@ extension Setting {
         .integer("wal", "batch_size", \.wal.batchSize, 1...100_000, "The most transactions in one batch of the log."),
         .integer(
             "wal", "flush_interval_ms", \.wal.flushIntervalMs, 0...60_000,
-            "How long a Galera bridge may collect transactions for one batch. Commits never wait for this."),
+            "The longest that a Galera bridge collects transactions for one batch. An idle link sends at once. Commits never wait."
+        ),
         .boolean("wal", "compression", \.wal.compression, "Whether the log is compressed on the disk (LZ4)."),
         .integer("wal", "segment_size_mb", \.wal.segmentSizeMB, 1...4_096, "The size of one file of the log."),
         .integer(
@@ -256,7 +257,7 @@ extension Setting {
         .text("proxy", "bind_address", \.proxy.bindAddress, kind: .address(anyPort: false), "Where the proxy listens."),
         .choice(
             "proxy", "read_consistency", \.proxy.readConsistency,
-            "What a read sees at least. causal: its session's writes; leader: all confirmed writes; eventual: any state."
+            "What a read sees at least. causal: all writes through this proxy; session: its session's; fresh, leader: all confirmed writes; eventual: any state."
         ),
         .integer(
             "proxy", "max_connections", \.proxy.maxConnections, 1...1_000_000, "The most clients at the same time."),
@@ -268,7 +269,7 @@ extension Setting {
             "How long a switchover waits for open transactions of the proxies' clients. The leader's value counts."),
         .integer(
             "proxy", "causal_timeout_ms", \.proxy.causalTimeoutMs, 0...600_000,
-            "How long a causal read waits for the local database. After that, the leader answers."),
+            "How long a read waits for the local database to catch up. After that, the leader answers."),
         .choice(
             "proxy", "stale_reads", \.proxy.staleReads,
             "Whether the local database answers reads while there is no leader."),

@@ -74,6 +74,7 @@ final class BackendConnection: ChannelInboundHandler, @unchecked Sendable {  // 
     /// Bytes that were not understood yet.
     private var pending: ByteBuffer?
     private var running: Internal?
+    private var onRunningLost: (() -> Void)?
     private var replySequence: UInt8 = 0
     private var owesFlush = false
 
@@ -171,8 +172,14 @@ final class BackendConnection: ChannelInboundHandler, @unchecked Sendable {  // 
     }
 
     /// Runs a statement of the proxy's own; its answer is not shown to the client.
-    func run(_ payload: ByteBuffer, shape: ResponseShape, then: @escaping (InternalAnswer) -> Void) {
+    ///
+    /// - Parameter ifLost: Called instead of `then` if the connection ends first.
+    func run(
+        _ payload: ByteBuffer, shape: ResponseShape, then: @escaping (InternalAnswer) -> Void,
+        ifLost: (() -> Void)? = nil
+    ) {
         precondition(running == nil, "two statements of the proxy at once")
+        onRunningLost = ifLost
         running = Internal(
             shape: shape, reader: ResponseReader(shape, capabilities: capabilities), bytes: ByteBuffer(), then: then)
         send(payload: payload)
@@ -213,6 +220,7 @@ final class BackendConnection: ChannelInboundHandler, @unchecked Sendable {  // 
         isEnded = true
         isReady = false
         running = nil
+        onRunningLost.take()?()
         let owner = owner
         self.owner = nil
         context?.close(promise: nil)
@@ -347,6 +355,7 @@ final class BackendConnection: ChannelInboundHandler, @unchecked Sendable {  // 
             running = now
             return
         }
+        onRunningLost = nil
         now.then(InternalAnswer(now.bytes, shape: now.shape, capabilities: capabilities))
     }
 }

@@ -9,6 +9,11 @@ public struct ProxyCounters: Sendable, Hashable {
     /// Commands sent to the leader's database and to a replica's.
     public var commandsAtLeader: UInt64 = 0
     public var commandsAtReplica: UInt64 = 0
+    /// Reads that waited for a replica, by outcome.
+    public var readWaitsCaughtUp: UInt64 = 0
+    public var readWaitsTimedOut: UInt64 = 0
+    /// Requests for the leader's position.
+    public var positionRequests: UInt64 = 0
     /// Sessions that lost the leader's database: went on at the next one, and ended with it.
     public var sessionsMoved: UInt64 = 0
     public var sessionsLost: UInt64 = 0
@@ -25,6 +30,9 @@ public struct ProxyCounters: Sendable, Hashable {
         loginsRefused += other.loginsRefused
         commandsAtLeader += other.commandsAtLeader
         commandsAtReplica += other.commandsAtReplica
+        readWaitsCaughtUp += other.readWaitsCaughtUp
+        readWaitsTimedOut += other.readWaitsTimedOut
+        positionRequests += other.positionRequests
         sessionsMoved += other.sessionsMoved
         sessionsLost += other.sessionsLost
         backendsOpened += other.backendsOpened
@@ -44,6 +52,14 @@ extension ProxyCounters {
                 .counter, "wolfscale_proxy_commands_total", "Commands by where they were sent.",
                 [("leader", commandsAtLeader), ("replica", commandsAtReplica)]
             ) { (["route": $0.0], Double($0.1)) },
+            .each(
+                .counter, "wolfscale_proxy_read_waits_total",
+                "Reads that waited for a replica to catch up. After a timeout the leader answers.",
+                [("caught_up", readWaitsCaughtUp), ("timed_out", readWaitsTimedOut)]
+            ) { (["outcome": $0.0], Double($0.1)) },
+            .counter(
+                "wolfscale_proxy_position_requests_total",
+                "Requests for the leader's position, mostly for fresh reads.", positionRequests),
             .each(
                 .counter, "wolfscale_proxy_leader_losses_total",
                 "Sessions that lost the leader's database: moved to the next one, or closed.",

@@ -1,3 +1,5 @@
+import ClusterCore
+
 /// Where a database can be reached from this proxy.
 public enum BackendAddress: Sendable, Hashable, CustomStringConvertible {
     case tcp(host: String, port: Int)
@@ -56,6 +58,8 @@ public struct ProxyView: Sendable, Equatable {
     public var reason: String
     /// On a bridge: whether the primary site uses TLS for its Galera nodes, so that connections through tunnels do too.
     public var encryptsTunnels = false
+    /// On a bridge: the GTID domains that this site receives. A Galera node also has one of its own, which never arrives.
+    public var bridgedDomains: Set<UInt32>?
     /// The id of the drain that precedes a planned move.
     public private(set) var drain: UInt32?
 
@@ -69,6 +73,8 @@ public struct ProxyView: Sendable, Equatable {
 
     /// Holds new statements for the leader, as between two leaders. Open transactions continue at the old one.
     public mutating func beginDrain(_ id: UInt32) { (drain, leader, reason) = (id, nil, "a switchover is in progress") }
+
+    func isReplicated(_ gtid: GTID) -> Bool { bridgedDomains?.contains(gtid.domain) ?? true }
 
     func isReplica(_ address: BackendAddress) -> Bool { replicas.contains { $0.address == address } }
 }

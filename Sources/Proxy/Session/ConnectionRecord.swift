@@ -177,6 +177,8 @@ struct ConnectionSettings: Equatable {
     var ignoresSpace = false
     /// The leader must not write for a repeated command (``ClientCommand/isRepeated``).
     var isReadOnly = false
+    /// The ``version`` at which the proxy set `wsrep_sync_wait`. The client may have changed it since.
+    var syncWaitVersion: UInt64?
 }
 
 /// A statement of the proxy's own that prepares a connection for the client's command.
@@ -196,7 +198,10 @@ struct SessionStep: Equatable {
         case prepare(UInt32)
         /// Asks the leader for the session's last GTID.
         case readPosition
-        case awaitPosition(GTIDPosition)
+        /// Answered through ``SessionMachine/leaderReported(_:)``.
+        case readLeaderPosition
+        /// Waits for the session's own position, or for that of other sessions.
+        case awaitPosition(GTIDPosition, isOwn: Bool)
     }
 
     let payload: ByteBuffer

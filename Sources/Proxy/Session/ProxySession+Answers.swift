@@ -62,6 +62,7 @@ extension ProxySession: BackendOwner {
                 let checksBinlog = worker.configuration.requiresBinlog && machine.mayHaveUnloggedWrite
                 guard status.changes != nil || checksBinlog else {
                     machine.told(status)
+                    publishCommit(at: backend)
                     if isLast { return complete(&bytes, count) }
                     continue
                 }
@@ -71,6 +72,7 @@ extension ProxySession: BackendOwner {
                     return close()
                 }
                 machine.told(status)
+                publishCommit(at: backend)
                 if isLast, checksBinlog, streaming == nil, let check = machine.binlogCheck(after: status) {
                     return confirm(packet, after: check, at: backend)
                 }

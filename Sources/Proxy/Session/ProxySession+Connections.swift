@@ -103,6 +103,7 @@ extension ProxySession {
     func backendLoggedIn(_ backend: BackendConnection) {
         if let killing, killing.connection === backend { return execute(killing) }
         guard let place = place(of: backend) else { return }
+        if place == .leader { publishLeaderLogin(at: backend) }
         let isFirst = machine.phase == .connecting
         machine.loggedIn(place, flags: backend.loginFlags, backend.capabilities)
         if isFirst { loginDone(backend) } else { advance() }

@@ -13,6 +13,8 @@ final class ProxySession: ChannelInboundHandler, @unchecked Sendable {  // all s
     let worker: ProxyWorker
     let connectionID: UInt32
     var machine: SessionMachine
+    /// Of ``SessionMachine/confirmed``.
+    private var writesVersion: UInt64 = 0
     var context: ChannelHandlerContext?
     /// From the client, not yet read.
     var input = ByteBuffer()
@@ -91,8 +93,8 @@ final class ProxySession: ChannelInboundHandler, @unchecked Sendable {  // all s
         AvailableServers(
             leaderEpoch: view.leader?.epoch,
             hasReplica: secret != .relayed && view.replicas.contains { mayTry($0.address) },
-            isLeaderCertain: machine.consistency != .leader || worker.shared.trustsLeader,
-            hasLease: worker.shared.hasSiteLease, isDraining: view.drain != nil)
+            isLeaderCertain: worker.shared.trustsLeader,
+            hasLease: worker.shared.hasSiteLease, isDraining: view.drain != nil, isGalera: view.bridgedDomains != nil)
     }
 
     func carryOut(_ action: SessionMachine.Action) {
@@ -129,6 +131,7 @@ final class ProxySession: ChannelInboundHandler, @unchecked Sendable {  // all s
         failoverWait = eventLoop.scheduleTask(in: limit) { [weak self] in
             self?.failoverWait = nil
             self?.machine.isWaitOver = true
+            self?.publishLeaderTimeout()
             self?.advance()
         }
     }
@@ -151,13 +154,11 @@ final class ProxySession: ChannelInboundHandler, @unchecked Sendable {  // all s
 
     private func run(_ step: SessionStep, at place: Place) {
         guard let backend = connection(place) else { return close() }
-        if case .awaitPosition(let position) = step.purpose, worker.applied(backend.address).covers(position) {
-            return tell { $0.answered(.value("0"), at: place) }
+        if case .awaitPosition(let position, let isOwn) = step.purpose {
+            return awaitPosition(position, isOwn: isOwn, by: step, at: backend)
         }
+        if step.purpose == .readLeaderPosition { return requestPosition(of: backend) }
         backend.run(step.payload, shape: step.shape) { [self] answer in
-            if case .awaitPosition(let position) = step.purpose, answer == .value("0") {
-                worker.noteApplied(position, at: backend.address)
-            }
             if case .error(let error) = answer {
                 let reason = machine.meansReadOnly(error.code, at: place) ? "it is read-only" : "\(error)"
                 logger.info(
@@ -270,6 +271,7 @@ final class ProxySession: ChannelInboundHandler, @unchecked Sendable {  // all s
             flushOwed()
             compression.commandBegins()
         }
+        if let writes = worker.shared.writes.changed(since: &writesVersion) { machine.confirmed = writes }
         tell { $0.begin(packet, isWhole: !isLarge) }
         return true
     }

@@ -26,7 +26,7 @@ extension SessionMachine {
         if leader?.holds.contains(.tableLocks) == true { return .tableLocks }
         if request.summary.effects.contains(.writes) { return .writes }
         if leader?.isInTransaction == true { return .transaction }
-        if request.wantsLeader { return .sentBack }
+        if request.wantsLeader || request.missesOthersWrites { return .sentBack }
         switch request.summary.route {
         case .leader where request.summary.verb != .beginReadOnly: return .needsLeader
         case .asBefore: return .asBefore

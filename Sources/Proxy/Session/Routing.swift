@@ -12,6 +12,7 @@ struct AvailableServers: Equatable {
     var hasLease = true
     /// The leader still takes writes, and waits for open transactions before a planned move.
     var isDraining = false
+    var isGalera = false
 }
 
 /// Chooses the database for a command by what the session's connections hold.
@@ -37,7 +38,7 @@ extension SessionMachine {
         if replica?.isInTransaction == true {
             return summary.effects.isDisjoint(with: Self.foreignAtReplica) ? .to(.replica) : .refuse
         }
-        if mustFinishAtLeader { return .to(.leader) }
+        if mustFinishAtLeader || isReplicaBehind(for: request) { return .to(.leader) }
         // Even if that server leads no more.
         if isInTransaction { return readsAhead(request) ? routeOfReads() ?? .to(.leader) : .to(.leader) }
         let leader: Route = servers.leaderEpoch == nil ? .awaitLeader : .to(.leader)

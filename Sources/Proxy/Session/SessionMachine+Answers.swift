@@ -37,11 +37,18 @@ extension SessionMachine {
             leader?.holds.insert(.lastInsertID)
             lostEffects.remove(.lastInsertID)
         }
+        if current?.summary.effects.isSuperset(of: [.tracking, .writes]) == true {
+            // The command may have switched the reporting of GTIDs off.
+            (unpublishedCommit, positionIsUnknown) = (Commit(gtid: nil), true)
+        }
         guard !status.isOK, let summary = current?.summary else { return }
         // An EOF packet does not say what changed. After a write without functions it was the GTID.
         let hasCommitted = summary.effects.contains(.writes) && !status.flags.contains(.inTransaction)
         if hasCommitted { positionIsUnknown = true }
         if summary.hasOwnSettings, summary.effects.isEmpty { return }
+        if status.flags.contains(.sessionStateChanged), !status.flags.contains(.inTransaction) {
+            unpublishedCommit = Commit(gtid: nil)
+        }
         if status.flags.contains(.sessionStateChanged), !hasCommitted || summary.effects.contains(.opaque) {
             // The next OK packet tells it. It can be a GTID: a read may have written through a function.
             leader?.untold.mayHaveMore = true
@@ -70,7 +77,10 @@ extension SessionMachine {
     private mutating func take(_ change: SessionChange, from place: Place, _ hadMore: Bool) {
         switch change {
         case .systemVariable("last_gtid", let value):
-            if let gtid = GTID(value) { position.advance(to: gtid) }
+            if let gtid = GTID(value) {
+                position.advance(to: gtid)
+                if place == .leader { unpublishedCommit = Commit(gtid: gtid) }
+            }
             current?.hasGTID = true
         case .systemVariable(let name, let value):
             let isCertain = current?.summary.hasOwnSettings != true || current?.summary.isSingle == true

@@ -21,6 +21,11 @@ struct ClientCommand {
     var isAhead = false
     /// A replica may answer without the session's last writes.
     var acceptsOldRows = false
+    /// The replica did not catch up with other sessions' writes in time.
+    var missesOthersWrites = false
+    var hasRequestedPosition = false
+    /// Where the leader was at some moment after the command began.
+    var leaderPosition: GTIDPosition?
     /// It stands for `SHOW WOLFSCALE ROUTE`.
     var asksRoute = false
     var isSent = false
@@ -168,7 +173,8 @@ extension SessionMachine {
     private mutating func apply(_ summary: StatementSummary) -> Reply? {
         if let text = summary.consistency {
             guard let wanted = ReadConsistency(rawValue: text.lowercased()) else {
-                return Self.refusal(of: text, for: "wolfscale_consistency", "there are eventual, causal and leader")
+                return Self.refusal(
+                    of: text, for: "wolfscale_consistency", "use eventual, session, causal, fresh or leader")
             }
             consistency = wanted
         }

@@ -59,15 +59,24 @@ struct SessionMachine {
         }
     }
 
+    struct Commit {
+        /// Nil if the server did not report it.
+        var gtid: GTID?
+    }
+
     var phase = Phase.greeted
     var characterSet: UInt8 = 45
     var settings = SessionSettings()
     var tracking = ClientTracking(isEnabled: false)
     var consistency: ReadConsistency
-    /// A causal read must see these transactions.
+    /// The session's own transactions, and those of `@wolfscale_after`.
     var position = GTIDPosition()
     /// The session has committed a transaction whose GTID it does not know.
     var positionIsUnknown = false
+    /// What the proxy had confirmed to any client when the command began. Set this before ``begin(_:isWhole:)``.
+    var confirmed = ConfirmedWrites()
+    /// The commit in the last status packet, until the other sessions know of it.
+    var unpublishedCommit: Commit?
     /// The flags of the last answer.
     var flags: ServerStatus = .autocommit
     /// What quotes and backslashes mean in the session's statements.
@@ -102,12 +111,12 @@ struct SessionMachine {
     var statementBytes = 0
 
     let allowsStaleReads: Bool
-    private let causalSeconds: Double
+    let causalTimeout: TimeAmount
 
     init(_ configuration: ProxyConfiguration) {
         consistency = configuration.readConsistency
         allowsStaleReads = configuration.allowsStaleReads
-        causalSeconds = Double(configuration.causalTimeout.nanoseconds) / 1e9
+        causalTimeout = configuration.causalTimeout
     }
 
     /// Read and changed in place, because a copy of a record is costly.
@@ -174,7 +183,7 @@ struct SessionMachine {
     }
 
     /// Returns nil when the connection is there.
-    private mutating func reach(_ place: Place) -> Action? {
+    mutating func reach(_ place: Place) -> Action? {
         if let isReady = self[place]?.isReady {
             guard isReady else { return .wait }
             if place == .replica || leader?.epoch == servers.leaderEpoch || mustFinishAtLeader {
@@ -187,7 +196,7 @@ struct SessionMachine {
         return isPaused ? .pause : connect(.leader, epoch: epoch)
     }
 
-    private mutating func awaitLeader() -> Action {
+    mutating func awaitLeader() -> Action {
         guard isWaitOver else { return .awaitLeader }
         guard let request = current else { return .refuse(.noLeader) }
         return request.command == Command.sendLongData ? loseLongData(request) : finish(.noLeader)
@@ -201,7 +210,7 @@ struct SessionMachine {
         if place == .replica, replica?.isInTransaction == false, let action = askLeader() { return action }
         if place == .leader, leader?.untold.isDue == true, let action = askLeader() { return action }
         // First, because the schema or a table can be as new as the rows.
-        if place == .replica, let action = awaitPosition(request) { return action }
+        if place == .replica, let action = awaitWrites(request) { return action }
         let step: SessionStep? =
             switch place {
             case .leader: leader?.missing(settings, at: place, writes: !request.isRepeated)
@@ -211,8 +220,10 @@ struct SessionMachine {
             }
         if let step { return run(step, at: place) }
         if place == .leader, !servers.hasLease { return isWaitOver ? awaitLeader() : .pause }
-        if consistency == .leader, request.summary.verb == .select, !isInTransaction, !servers.isLeaderCertain {
-            // Another leader may have been elected, and have written.
+        if place == .leader, consistency == .fresh, let step = syncWaitStep(for: request) {
+            return run(step, at: .leader)
+        }
+        if place == .leader, request.summary.verb == .select, !isInTransaction, !isLeaderCurrent(for: request) {
             return isWaitOver ? awaitLeader() : .pause
         }
         if request.isRepeated, place == .leader, let leader, !leader.settings.isReadOnly {
@@ -232,29 +243,6 @@ struct SessionMachine {
         return .run(step, at: place)
     }
 
-    /// Returns nil when the replica has all that the session wrote.
-    private mutating func awaitPosition(_ request: ClientCommand) -> Action? {
-        guard consistency == .causal, !request.acceptsOldRows, replica?.isInTransaction == false else { return nil }
-        if positionIsUnknown {
-            guard leader?.isReady == true else {
-                readAtLeader()
-                return next()
-            }
-            guard leader?.step == nil else { return .wait }
-            // A session without a GTID of its own at this leader must see everything in the binlog.
-            let question = "SELECT COALESCE(NULLIF(@@last_gtid,''),@@gtid_binlog_pos)"
-            return run(SessionStep(question, .readPosition), at: .leader)
-        }
-        guard replica?.applied.covers(position) == false else { return nil }
-        let wait = "SELECT MASTER_GTID_WAIT('\(position)',\(causalSeconds))"
-        return run(SessionStep(wait, .awaitPosition(position)), at: .replica)
-    }
-
-    /// The replica is behind, so the leader must answer. Only SHOW, SET and USE stay, which replicas get when there is no leader.
-    private mutating func readAtLeader() {
-        if current?.summary.route == .anywhere { current?.acceptsOldRows = true } else { current?.wantsLeader = true }
-    }
-
     /// Takes the answer to the place's ``SessionStep``.
     mutating func answered(_ answer: InternalAnswer, at place: Place) -> Action {
         guard let step = self[place]?.step else { return .wait }
@@ -272,8 +260,9 @@ struct SessionMachine {
             } else {
                 readAtLeader()
             }
-        case .awaitPosition(let position):
-            if answer == .value("0") { replica?.applied.advance(to: position) } else { readAtLeader() }
+        case .awaitPosition(let position, _) where answer == .value("0"): replica?.applied.advance(to: position)
+        case .awaitPosition(_, isOwn: true): readAtLeader()
+        case .awaitPosition, .readLeaderPosition: current?.missesOthersWrites = true
         case .readTracking:
             if case .value(let text?) = answer { tracking.read(text) }
             self[place]?.settings.tracking = .nobody

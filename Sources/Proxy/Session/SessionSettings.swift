@@ -1,3 +1,5 @@
+import Statements
+
 /// The settings of a client's session, which every connection can get.
 struct SessionSettings {
     struct Variable: Equatable {
@@ -13,6 +15,8 @@ struct SessionSettings {
     private(set) var names: Variable?
     /// Kept, because each statement asks.
     private var areNamesAmbiguous = false
+    /// `wsrep_sync_wait` asks for fresh reads.
+    private(set) var syncsReads = false
     /// Counts the changes of variables.
     private(set) var version: UInt64 = 0
     /// The login's flag for the SQL mode IGNORE_SPACE, which the server forgets at a reset.
@@ -29,6 +33,7 @@ struct SessionSettings {
 
     /// Setting the second variable undoes what the first one did, and the server does not tell.
     private static let overriddenBy = [
+        "wsrep_sync_wait": "wsrep_causal_reads", "wsrep_causal_reads": "wsrep_sync_wait",
         "sql_big_selects": "max_join_size", "max_join_size": "sql_big_selects",
         "collation_connection": "character_set_connection", "collation_server": "character_set_server",
         "character_set_connection": "collation_connection", "character_set_server": "collation_server",
@@ -42,6 +47,7 @@ struct SessionSettings {
 
     /// Returns the new version, which the reporting connection has.
     mutating func changed(_ name: String, to value: String) -> UInt64 {
+        syncsReads = SyncWait.syncsReads(variable: name, value: value) ?? syncsReads
         guard !Self.ignored.contains(name), !holds(name, value) else { return version }
         version += 1
         variables[name] = Variable(value: value, version: version)
@@ -77,6 +83,7 @@ struct SessionSettings {
     mutating func reset() {
         variables = [:]
         names = nil
+        syncsReads = false
         version += 1
         multiStatements = nil
         ignoresSpace = false

@@ -174,7 +174,7 @@ final class ModelConnection {
     private func awaitPosition(_ text: String) {
         isBusy = true
         let wanted = ModelSession.numbers(text.split(separator: "'")[1]).last ?? 0
-        let ends = world.loop.now + .milliseconds(100)
+        let ends = world.loop.now + .milliseconds(text.hasSuffix(",0.0)") ? 0 : 100)
         func look() {
             guard !isEnded else { return }
             guard server.applied < wanted, world.loop.now < ends else {

@@ -173,6 +173,9 @@ struct ModelSession {
         let what = sql.dropFirst("SELECT ".count)
         if what.hasPrefix("MASTER_GTID_WAIT") { return .rows(["0"]) }
         if what.hasPrefix("COALESCE") { return .rows([lastGTID.isEmpty ? "0-1-\(server.applied)" : lastGTID]) }
+        if what.hasPrefix("CAST(@@gtid_binlog_pos") {
+            return .rows([server.applied > 0 ? "0-1-\(server.applied)" : ""])
+        }
         if what == "DATABASE()" { return .rows([schema]) }
         if what.hasPrefix("VARIABLE_VALUE") { return .rows(["\(temporaryTablesMade)"]) }
         // What quotes mean, and how long a lock is waited for, depends on the session also where it reads.

@@ -10,10 +10,21 @@ import Statements
 enum ProxySabotage: CaseIterable {
     /// Reads do not wait for the session's own writes.
     case staleReads
+    /// Reads do not wait for the writes of other sessions.
+    case staleAcrossSessions
+    /// Fresh reads do not wait for the writes through other proxies.
+    case staleAcrossProxies
     /// A server does what it has refused, so that the proxy's next attempt is the second.
     case refusedAndDone
     /// New connections miss a variable of the session.
     case forgottenVariables
+}
+
+/// A write whose client has got the OK. A row's values only rise, so later reads must show at least this one.
+struct ConfirmedWrite {
+    var key: Int
+    var value: Int
+    var time: NIODeadline
 }
 
 private struct PasswordlessAccounts: ProxyAccountSource {
@@ -52,6 +63,14 @@ final class ProxyWorld {
     private let quietMillisecondsMax: Int
     private var lastChange = NIODeadline.uptimeNanoseconds(0)
     private var lastHeard = NIODeadline.uptimeNanoseconds(0)
+    /// The last write that was confirmed to anybody.
+    var lastConfirmed: ConfirmedWrite?
+    /// Reads are fresh, and another proxy's clients write, too.
+    private let hasOtherProxy: Bool
+    private let allowsStaleReads: Bool
+    /// When a statement had last waited as long as the proxy waits for a leader.
+    var lastStall = NIODeadline.distantPast
+    static let failoverWait = TimeAmount.seconds(1)
     private(set) var clients: [SimulatedClient] = []
 
     /// A cache that already holds the clients' account, so that a login never leaves the simulated event loop.
@@ -71,11 +90,19 @@ final class ProxyWorld {
         pausedUntil = servers.map { _ in .uptimeNanoseconds(0) }
         quietMillisecondsMax = random.below(3) == 0 ? 20_000 : 1_500
         var configuration = ProxyConfiguration(host: "127.0.0.1", port: 0, number: 1)
-        configuration.failoverWait = .seconds(1)
+        configuration.failoverWait = Self.failoverWait
         configuration.causalTimeout = .milliseconds(100)
         configuration.poolMax = random.below(2) == 0 ? 0 : 4
         configuration.allowsStaleReads = random.below(4) > 0
-        if sabotage == .staleReads { configuration.readConsistency = .eventual }
+        allowsStaleReads = configuration.allowsStaleReads
+        hasOtherProxy = random.below(3) == 0 && sabotage == nil || sabotage == .staleAcrossProxies
+        configuration.readConsistency =
+            switch sabotage {
+            case .staleReads: .eventual
+            case .staleAcrossSessions: .session
+            case nil where hasOtherProxy: .fresh
+            default: .causal
+            }
         let dialler = SimulatedDialler()
         worker = ProxyWorker(
             eventLoop: loop, configuration: configuration, accounts: accounts, dialler: dialler,
@@ -104,6 +131,9 @@ final class ProxyWorld {
 
     /// Whether something happened to the cluster after that moment, or so shortly before that it may still be felt.
     func hasChanged(since time: NIODeadline) -> Bool { counts.faults > 0 && lastChange + .seconds(2) > time }
+
+    /// Whether a read may miss that write, because the proxy has stopped waiting for a leader since.
+    func mayMiss(_ write: ConfirmedWrite) -> Bool { allowsStaleReads && !hasOtherProxy && lastStall >= write.time }
 
     func tell(_ text: @autoclosure () -> String) {
         if tracing { print("\(loop.now.uptimeNanoseconds / 1_000) µs: \(text())") }
@@ -185,7 +215,17 @@ final class ProxyWorld {
         for (index, server) in servers.enumerated() where server.isUp && pausedUntil[index] < loop.now {
             if below(3) > 0 { server.apply(upTo: cluster.log.count) }
         }
+        if hasOtherProxy { writeThroughOtherProxy() }
         after(.milliseconds(Int64(1 + below(12)))) { [self] in replicate() }
+    }
+
+    /// As with the leader's lease, a new leader confirms nothing while this proxy still trusts the old one.
+    private func writeThroughOtherProxy() {
+        guard let leader, !servers[leader].isReadOnly, lastHeard < loop.now else { return }
+        cluster.lastNumber += 1
+        let write = ModelWrite(key: 2, value: cluster.lastNumber)
+        servers[leader].apply(upTo: cluster.commit([write]))
+        lastConfirmed = ConfirmedWrite(key: write.key, value: write.value, time: loop.now)
     }
 
     private func fault() {

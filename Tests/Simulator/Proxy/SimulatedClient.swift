@@ -6,7 +6,8 @@ import Proxy
 
 /// A client that compares every answer with that of one server which never fails, and on which nobody else works.
 ///
-/// Each connection has rows of its own, so nobody else's writes explain a difference.
+/// Each connection writes rows of its own, so nobody else's writes explain a difference. It also reads the row that was
+/// confirmed last to anybody.
 final class SimulatedClient {
     static let address: SocketAddress = {
         do { return try SocketAddress(ipAddress: "127.0.0.1", port: 3306) } catch { preconditionFailure("\(error)") }
@@ -22,6 +23,7 @@ final class SimulatedClient {
         /// As the server without faults is asked; for COM_STMT_PREPARE the text with its marks.
         var sql: String
         var isBinary = false
+        var mustSee: ConfirmedWrite?
     }
 
     private struct Prepared {
@@ -117,6 +119,9 @@ final class SimulatedClient {
     }
 
     func checkPatience() {
+        if request != nil, world.loop.now - sentAt > ProxyWorld.failoverWait - .milliseconds(10) {
+            world.lastStall = world.loop.now
+        }
         guard channel != nil, request != nil || !isLoggedIn, world.loop.now - sentAt > .seconds(20) else { return }
         fail("no answer for 20 s")
     }
@@ -188,6 +193,10 @@ final class SimulatedClient {
             if prepared.count < 3 { return prepare() }
             execute()
         case 6, 7, 8: if prepared.isEmpty { prepare() } else { execute() }
+        case 9..<12 where reference.transaction == nil:
+            guard let write = world.lastConfirmed else { return think() }
+            let sql = "SELECT v FROM kv WHERE k=\(write.key)"
+            send(Request(command: Command.query, sql: sql, mustSee: write), ByteBuffer(string: sql))
         default:
             let sql = statement()
             send(Request(command: Command.query, sql: sql), ByteBuffer(string: sql))
@@ -387,6 +396,17 @@ final class SimulatedClient {
             awaitsTransaction = true
         } else if Self.transactions.contains(where: request.sql.hasPrefix), answer.isOK {
             awaitsTransaction = false
+        }
+        if request.sql.hasPrefix("REPLACE"), answer.isOK, reference.transaction == nil {
+            let numbers = ModelSession.numbers(request.sql)
+            world.lastConfirmed = ConfirmedWrite(key: numbers[0], value: numbers[1], time: world.loop.now)
+        }
+        if let confirmed = request.mustSee, case .rows(let rows) = answer {
+            let isStale = !rows.contains { $0.flatMap { Int($0) } ?? 0 >= confirmed.value }
+            if isStale, !world.mayMiss(confirmed) {
+                fail("\(request.sql) gave \(answer) after \(confirmed.value) was confirmed")
+            }
+            return
         }
         switch (answer, wanted) {
         case (.ok(let id), .ok): if id > 0 { reference.lastInsertID = id }

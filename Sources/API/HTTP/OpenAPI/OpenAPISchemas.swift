@@ -136,7 +136,7 @@ enum OpenAPISchemas {
             {"type":"object","additionalProperties":false,"required":["sql"],"properties":{
             "sql":{"type":"string","minLength":1,"description":"One statement that reads, with ? for values."},
             "params":{"type":"array","items":{"$ref":"#/components/schemas/Value"}},
-            "consistency":{"type":"string","enum":["causal","eventual","leader"]},
+            "consistency":{"type":"string","enum":["causal","eventual","fresh","leader","session"]},
             "after":{"$ref":"#/components/schemas/GTID"},"schema":{"type":"string"},
             "timeout_ms":{"type":"integer","minimum":1},"max_rows":{"type":"integer","minimum":0},
             "big_integers":{"type":"string","enum":["number","string"]},

@@ -225,8 +225,21 @@ static void change(const char *name) {
     fflush(stdout);
 }
 
+static int pooled(int count) {
+    MYSQL *pool[] = {connect_with(NULL), connect_with(NULL)};
+    char sql[128];
+    for (int id = 0; id < count; id++) {
+        snprintf(sql, sizeof sql, "INSERT INTO pooled VALUES (%d)", id);
+        run(pool[id % 2], sql);
+        snprintf(sql, sizeof sql, "SELECT IF(COUNT(*), 'found', 'missed') AS x FROM pooled WHERE id = %d", id);
+        item("pooled", pool[1 - id % 2], sql);
+    }
+    return 0;
+}
+
 int main(void) {
     setvbuf(stdout, NULL, _IOLBF, 0);
+    if (getenv("POOLED")) return pooled(atoi(getenv("POOLED")));
     MYSQL *c = connect_with("SET sql_mode = 'ANSI_QUOTES', time_zone = '+03:00'");
     item("options", c, "SELECT \"a\", @@time_zone, @@sql_mode, @@collation_connection FROM (SELECT 1 AS a) AS t");
     statements();

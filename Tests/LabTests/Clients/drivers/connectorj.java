@@ -246,6 +246,14 @@ class ConnectorJ {
 
     public static void main(String[] arguments) throws Exception {
         prepared = arguments[0].equals("prepared");
+        if (System.getenv("POOLED") != null) {
+            Connection[] pool = {connect(), connect()};
+            for (int id = 0; id < Integer.parseInt(System.getenv("POOLED")); id++) {
+                run(pool[id % 2], "INSERT INTO pooled VALUES (?)", id);
+                item("pooled", run(pool[1 - id % 2], "SELECT IF(COUNT(*), 'found', 'missed') AS x FROM pooled WHERE id = ?", id));
+            }
+            return;
+        }
         options();
         statements();
         try (var c = connect()) {

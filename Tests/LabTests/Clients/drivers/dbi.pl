@@ -32,6 +32,15 @@ sub run {
     return join '; ', @out;
 }
 
+if ($ENV{POOLED}) {
+    my @pool = (connect_with(''), connect_with(''));
+    for my $id (1 .. $ENV{POOLED}) {
+        run($pool[$id % 2], "INSERT INTO pooled VALUES (?)", $id);
+        item('pooled', run($pool[1 - $id % 2], "SELECT IF(COUNT(*), 'found', 'missed') AS x FROM pooled WHERE id = ?", $id));
+    }
+    exit;
+}
+
 item('options', run(connect_with("${p}_init_command=SET sql_mode='ANSI_QUOTES'"), 'SELECT "a", @@sql_mode, @@collation_connection FROM (SELECT 1 AS a) AS t'));
 my $d = connect_with('');
 open my $file, '<', $ENV{STATEMENTS} or die;

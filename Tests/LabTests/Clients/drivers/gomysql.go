@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"net/url"
 	"os"
+	"strconv"
 	"strings"
 	"time"
 
@@ -211,6 +212,14 @@ func change(name string) {
 
 func main() {
 	mysql.SetLogger(quiet{})
+	if count, err := strconv.Atoi(os.Getenv("POOLED")); err == nil {
+		pool := []*sql.Conn{connect(""), connect("")}
+		for id := 0; id < count; id++ {
+			run(pool[id%2], "INSERT INTO pooled VALUES (?)", id)
+			item("pooled", run(pool[1-id%2], "SELECT IF(COUNT(*), 'found', 'missed') AS x FROM pooled WHERE id = ?", id))
+		}
+		return
+	}
 	item("options", run(connect("charset=utf8mb4&time_zone="+url.QueryEscape("'+03:00'")+"&sql_mode=ANSI_QUOTES"),
 		`SELECT "a", @@time_zone, @@sql_mode, @@collation_connection FROM (SELECT 1 AS a) AS t`))
 	statements()

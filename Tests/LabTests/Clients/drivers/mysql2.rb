@@ -27,6 +27,15 @@ end
 
 def item(what, result) = puts("#{what}: #{result}")
 
+if ENV['POOLED']
+  pool = [connect, connect]
+  ENV['POOLED'].to_i.times do |id|
+    ['BEGIN', "INSERT INTO pooled VALUES (#{id})", 'COMMIT'].each { |sql| run(pool[id % 2], sql) }
+    item 'pooled', run(pool[1 - id % 2], "SELECT IF(COUNT(*), 'found', 'missed') AS x FROM pooled WHERE id = #{id}")
+  end
+  exit
+end
+
 item 'options', run(connect(init_command: "SET time_zone = '+03:00', sql_mode = 'ANSI_QUOTES'", read_timeout: 30, reconnect: true),
   'SELECT "a", @@time_zone, @@sql_mode, @@collation_connection FROM (SELECT 1 AS a) AS t')
 c = connect

@@ -38,6 +38,15 @@ function run($d, $sql, ...$values) {
 }
 function number($d, $sql) { $r = $d->query($sql); return $r ? (int) $r->fetch_row()[0] : -1; }
 
+if (getenv('POOLED')) {
+    $pool = [connect(), connect()];
+    for ($id = 0; $id < getenv('POOLED'); $id++) {
+        run($pool[$id % 2], "INSERT INTO pooled VALUES (?)", $id);
+        item('pooled', run($pool[1 - $id % 2], "SELECT IF(COUNT(*), 'found', 'missed') AS x FROM pooled WHERE id = ?", $id));
+    }
+    exit;
+}
+
 item('options', run(connect("SET time_zone = '+03:00', sql_mode = 'ANSI_QUOTES'"),
     'SELECT "a", @@time_zone, @@sql_mode, @@collation_connection FROM (SELECT 1 AS a) AS t'));
 $d = connect();

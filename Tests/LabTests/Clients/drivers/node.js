@@ -156,4 +156,15 @@ async function main() {
   }
   for (const name of changes) await change(name);
 }
-main();
+
+async function pooled(count) {
+  const connections = [connect(), connect()];
+  for (let id = 0; id < count; id++) {
+    await run(connections[id % 2], 'INSERT INTO pooled VALUES (?)', [id]);
+    item('pooled', await run(connections[1 - id % 2], "SELECT IF(COUNT(*), 'found', 'missed') AS x FROM pooled WHERE id = ?", [id]));
+  }
+  for (const c of connections) c.end();
+}
+
+if (env.POOLED) pooled(Number(env.POOLED));
+else main();

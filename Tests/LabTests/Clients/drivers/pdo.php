@@ -23,6 +23,15 @@ function run($d, $sql, ...$values) {
 }
 function value($d, $sql) { return json_decode(run($d, "SELECT ($sql) AS x"), true)[0]['x'] ?? run($d, $sql); }
 
+if (getenv('POOLED')) {
+    $pool = [connect(), connect()];
+    for ($id = 0; $id < getenv('POOLED'); $id++) {
+        run($pool[$id % 2], "INSERT INTO pooled VALUES (?)", $id);
+        item('pooled', run($pool[1 - $id % 2], "SELECT IF(COUNT(*), 'found', 'missed') AS x FROM pooled WHERE id = ?", $id));
+    }
+    exit;
+}
+
 item('options', run(connect([PDO::MYSQL_ATTR_INIT_COMMAND => "SET time_zone = '+03:00', sql_mode = 'ANSI_QUOTES'", PDO::MYSQL_ATTR_FOUND_ROWS => true]),
     'SELECT "a", @@time_zone, @@sql_mode, @@collation_connection FROM (SELECT 1 AS a) AS t'));
 $d = connect();

@@ -59,6 +59,13 @@ def item(what, result):
     print(f"{what}: {result}", flush=True)
 
 
+if "POOLED" in os.environ:
+    pool = [connect(), connect()]
+    for key in range(int(os.environ["POOLED"])):
+        run(pool[key % 2], f"INSERT INTO pooled VALUES ({mark})", (key,))
+        item("pooled", run(pool[1 - key % 2], f"SELECT IF(COUNT(*), 'found', 'missed') AS x FROM pooled WHERE id = {mark}", (key,)))
+    sys.exit()
+
 c = connect()
 item("options", run(c, "SELECT @@autocommit, @@sql_mode, @@time_zone, @@collation_connection, @@character_set_results"))
 item("options", run(connect(autocommit=False), "SELECT @@autocommit, @@in_transaction"))

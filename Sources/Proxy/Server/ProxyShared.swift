@@ -1,0 +1,101 @@
+import Channels
+import Logging
+import NIOConcurrencyHelpers
+import NIOCore
+import Synchronization
+
+/// What the sessions of all loops share.
+package final class ProxyShared: Sendable {
+    private struct State {
+        var sessions: [UInt32: ProxySession] = [:]
+        var lastID: UInt32 = 0
+        // Until a server has said its own; clients take features from it.
+        var serverVersion = "5.5.5-10.11.0-MariaDB"
+    }
+
+    private let state = NIOLockedValueBox(State())
+    private let connectionsMax: Int
+    private let base: UInt32
+    /// Gets wrong logins, for the history.
+    private let journal: @Sendable (String) -> Void
+    let finder: (any SessionFinder)?
+    let writes = SharedWrites()
+
+    /// - Parameter number: the member's.
+    package init(
+        number: UInt16, connectionsMax: Int, journal: @escaping @Sendable (String) -> Void = { _ in },
+        finder: (any SessionFinder)? = nil
+    ) {
+        self.journal = journal
+        self.connectionsMax = connectionsMax
+        self.finder = finder
+        base = ProxyConnectionID.base(number)
+    }
+
+    private let tlsLimiter = NIOLockedValueBox(LogLimiter())
+
+    /// A line in ten seconds at most.
+    func warnOfTLS(_ logger: Logger, _ message: String) {
+        _ = tlsLimiter.withLockedValue { $0.warn(logger, message) }
+    }
+
+    private let headerLimiter = NIOLockedValueBox(LogLimiter())
+
+    /// A line in ten seconds at most.
+    func warnOfHeader(_ logger: Logger, _ message: String) {
+        _ = headerLimiter.withLockedValue { $0.warn(logger, message) }
+    }
+
+    private let wrongLogins = NIOLockedValueBox(WrongLogins())
+
+    /// - Returns: how long to wait with the answer.
+    func wrongLogin(from address: String, _ logger: Logger, _ message: String) -> TimeAmount {
+        let (delay, line) = wrongLogins.withLockedValue { $0.count(from: address, logger, message, now: .now()) }
+        if let line { journal(line) }
+        return delay
+    }
+
+    private let lease = Atomic<UInt64>(UInt64.max)
+
+    func trustLeader(until deadline: NIODeadline) {
+        lease.store(deadline.uptimeNanoseconds, ordering: .releasing)
+    }
+
+    /// Whether the leader is known to be the only one at this moment.
+    var trustsLeader: Bool { NIODeadline.now().uptimeNanoseconds < lease.load(ordering: .acquiring) }
+
+    private let siteLease = Atomic<UInt64>(UInt64.max)
+
+    func setSiteLease(until deadline: NIODeadline?) {
+        siteLease.store(deadline?.uptimeNanoseconds ?? .max, ordering: .releasing)
+    }
+
+    var hasSiteLease: Bool {
+        let expiry = siteLease.load(ordering: .acquiring)
+        // Without a lease to check, no command pays for reading the clock.
+        return expiry == .max || NIODeadline.now().uptimeNanoseconds < expiry
+    }
+
+    /// A new session's place; nil when all are taken.
+    func admit(_ make: (UInt32) -> ProxySession) -> ProxySession? {
+        state.withLockedValue { state in
+            guard state.sessions.count < connectionsMax else { return nil }
+            repeat {
+                state.lastID = (state.lastID &+ 1) & ProxyConnectionID.sessionMask
+            } while state.sessions[base | state.lastID] != nil
+            let session = make(base | state.lastID)
+            state.sessions[base | state.lastID] = session
+            return session
+        }
+    }
+
+    var allSessions: [ProxySession] { state.withLockedValue { Array($0.sessions.values) } }
+    func session(_ id: UInt32) -> ProxySession? { state.withLockedValue { $0.sessions[id] } }
+    func remove(_ id: UInt32) { state.withLockedValue { $0.sessions[id] = nil } }
+    var count: Int { state.withLockedValue { $0.sessions.count } }
+    var serverVersion: String { state.withLockedValue { $0.serverVersion } }
+
+    func learned(version: String) {
+        state.withLockedValue { if $0.serverVersion != version { $0.serverVersion = version } }
+    }
+}
