@@ -6,6 +6,40 @@ import Testing
 extension LabTests {
     /// The agent as a service of systemd, by the words of `sd_notify(3)`.
     @Suite struct ServiceTests {
+        @Test func anAgentThatIsStoppedDuringItsFirstLoginLeavesNoServerBehind() throws {
+            try LabTests.withCluster("stopped-early", nodes: 1) { cluster in
+                let node = cluster.nodes[0]
+                node.endAgent()
+                unlink(node.socket)
+                try node.start(.again)
+                let server = try Lab.eventually("the server runs") {
+                    let pattern = "mariadbd --defaults-file=\(node.dataDirectory)[^ ]*$"
+                    return pid_t(try Lab.run("pgrep", ["-f", pattern]).output.prefix(while: \.isNumber))
+                }
+                defer { kill(server, SIGCONT) }
+                func sockets() throws -> Int {
+                    try Lab.run("cat", ["/proc/net/unix"]).output.ranges(of: node.socket).count
+                }
+                try Lab.eventually("it has a socket", every: .milliseconds(1)) { access(node.socket, F_OK) == 0 }
+                // Frozen before it listens, it would refuse the login.
+                try Lab.eventually("a login is waiting") {
+                    kill(server, SIGSTOP)
+                    if (try? Lab.eventually("a login", within: .seconds(1)) { try sockets() > 1 }) != nil {
+                        return true
+                    }
+                    kill(server, SIGCONT)
+                    return false
+                }
+                node.signalAgent(SIGTERM)
+                try Lab.eventually("the agent stops again") {
+                    try String(contentsOfFile: node.log, encoding: .utf8).ranges(of: " stopping\n").count == 2
+                }
+                kill(server, SIGCONT)
+                try Lab.eventually("the agent has ended") { !node.agentIsRunning }
+                #expect(kill(server, 0) != 0)
+            }
+        }
+
         @Test func saysWhenItIsReadyAndWhenItStops() throws {
             let cluster = try LabCluster(name: "service")
             defer { cluster.remove() }
