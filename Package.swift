@@ -114,7 +114,8 @@ let package = Package(
         .target(
             name: "NodeRuntime",
             dependencies: [
-                "APIModel", "CLinux", "CSQLite", "ClusterCore", "MariaDBClient", "MariaDBWire", "Probes", "Proxy",
+                "APIModel", "CLinux", "CSQLite", "ClusterCore", "Cryptography", "MariaDBClient", "MariaDBWire",
+                "Probes", "Proxy",
                 "ReplicatedLog", "Statements", "Tables", "WANLink", deques, logging, nioCore, nioPosix,
                 .product(name: "TOMLKit", package: "TOMLKit"),
             ],
@@ -185,7 +186,9 @@ let package = Package(
         .testTarget(name: "SimulationTests", dependencies: ["Simulator"], swiftSettings: strict),
         .testTarget(
             name: "ReplicatedLogTests",
-            dependencies: ["CChecksum", "ClusterCore", "DiskSimulation", "LabSupport", "ReplicatedLog", nioCore],
+            dependencies: [
+                "CChecksum", "ClusterCore", "Cryptography", "DiskSimulation", "LabSupport", "ReplicatedLog", nioCore,
+            ],
             swiftSettings: strict),
         .testTarget(
             name: "MariaDBWireTests",
@@ -207,14 +210,16 @@ let package = Package(
         .testTarget(
             name: "ProxyTests",
             dependencies: [
-                "Proxy", "ClusterCore", "MariaDBClient", "MariaDBWire", "Statements", "LabSupport", nioCore, nioPosix,
+                "Proxy", "ClusterCore", "MariaDBClient", "MariaDBWire", "Statements", "TLS", "LabSupport", nioCore,
+                nioPosix,
                 nioEmbedded,
             ],
             swiftSettings: strict),
         .testTarget(
             name: "APITests",
             dependencies: [
-                "API", "APIModel", "ClusterCore", "LabSupport", "MariaDBClient", "Probes", "Statements", nioCore,
+                "API", "APIModel", "ClusterCore", "Cryptography", "LabSupport", "MariaDBClient", "Probes", "Statements",
+                "TLS", nioCore,
                 nioPosix, .product(name: "NIOHTTP1", package: "swift-nio"),
             ],
             swiftSettings: strict),
@@ -225,7 +230,10 @@ let package = Package(
         .testTarget(name: "TablesTests", dependencies: ["Tables"], swiftSettings: strict),
         .testTarget(
             name: "NodeRuntimeTests",
-            dependencies: ["APIModel", "ClusterCore", "MariaDBWire", "NodeRuntime", "ReplicatedLog", "WANLink"],
+            dependencies: [
+                "APIModel", "ClusterCore", "Cryptography", "LabSupport", "MariaDBWire", "NodeRuntime", "ReplicatedLog",
+                "WANLink",
+            ],
             swiftSettings: strict),
         .testTarget(
             name: "KeeperTests",
@@ -235,7 +243,9 @@ let package = Package(
             ], swiftSettings: strict),
         .testTarget(
             name: "BackupsTests",
-            dependencies: ["Backups", "ClusterCore", "Keeper", "LabSupport", "NodeRuntime", "ReplicatedLog"],
+            dependencies: [
+                "Backups", "ClusterCore", "Cryptography", "Keeper", "LabSupport", "NodeRuntime", "ReplicatedLog",
+            ],
             swiftSettings: strict),
         .testTarget(
             name: "ImporterTests", dependencies: ["ClusterCore", "Importer", "Keeper", "Tables"], swiftSettings: strict
@@ -251,7 +261,8 @@ let package = Package(
         .testTarget(
             name: "CLITests",
             dependencies: [
-                "API", "APIModel", "Agent", "CLI", "ClusterCore", "NodeRuntime", "Probes", "Tables", "Verification",
+                "API", "APIModel", "Agent", "CLI", "ClusterCore", "LabSupport", "NodeRuntime", "Probes", "Tables",
+                "Verification",
                 "WANLink",
             ], swiftSettings: strict),
         .testTarget(

@@ -12,6 +12,7 @@ tests:
       - {series: 'wolfscale_orphans{job="wolfscale", instance="db1:8080"}', values: '2x1000'}
       - {series: 'wolfscale_log_apply_lag_seconds{job="wolfscale", instance="db1:8080"}', values: '300x1000'}
       - {series: 'wolfscale_tls_certificate_end_seconds{job="wolfscale", instance="db1:8080"}', values: '864000x1000'}
+      - {series: 'wolfscale_tls_listener_certificate_end_seconds{job="wolfscale", instance="db1:8080", listener="proxy"}', values: '864000x1000'}
       - {series: 'wolfscale_backup_failing{job="wolfscale", instance="db1:8080"}', values: '1x1000'}
       - {series: 'wolfscale_database_refuses_clients{job="wolfscale", instance="db1:8080"}', values: '1x1000'}
       - {series: 'wolfscale_backup_interval_seconds{job="wolfscale", instance="db1:8080"}', values: '86400x1000'}
@@ -34,6 +35,7 @@ tests:
           - {labels: '{alertname="DiskFull", severity="critical"}', value: 1}
           - {labels: '{alertname="FollowerBehind", severity="warning"}', value: 1}
           - {labels: '{alertname="LinkDown", severity="warning"}', value: 1}
+          - {labels: '{alertname="ListenerCertificateExpires", severity="warning"}', value: 1}
           - {labels: '{alertname="NoNewBackup", severity="warning"}', value: 1}
           - {labels: '{alertname="ProxyNearlyFull", severity="warning"}', value: 1}
           - {labels: '{alertname="RowsDiffer", severity="warning"}', value: 1}

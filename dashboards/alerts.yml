@@ -111,6 +111,12 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}. Then it loses its connections."
           runbook: /usr/share/doc/wolfscale/docs/secure.md#certificates-renew-themselves
+      - alert: ListenerCertificateExpires
+        expr: 'wolfscale_tls_listener_certificate_end_seconds - time() < 14 * 86400'
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.listener }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
+          runbook: /usr/share/doc/wolfscale/docs/secure.md#use-your-own-certificates
       - alert: BackupFails
         expr: 'max by (job) (wolfscale_backup_failing) == 1'
         for: 15m

@@ -1,14 +1,17 @@
 #!/usr/bin/env bash
-# Installs the Debian package on this host and sets the host up: scripts/install_service.sh [OPTIONS]
+# Installs the Debian package on this host and sets the host up: scripts/install_service.sh [node|proxy] [OPTIONS]
 # Takes the options of wolfscale-setup and asks for the rest. A host that is set up already is upgraded.
 set -euo pipefail
 # shellcheck source=scripts/lib/setup.sh
 . "$(dirname "$0")/lib/setup.sh"
 
-[ "${1:-}" != node ] || shift    # earlier releases wanted this word
+recommends=--install-recommends
 case "${1:-}" in
--h | --help) exec "$root/packaging/wolfscale-setup" --help ;;
-proxy) die "a host that runs only a proxy is set up by hand; see docs/proxy.md" ;;
+node) shift ;;
+proxy) set -- --proxy "${@:2}"; recommends=--no-install-recommends ;;    # a proxy needs no MariaDB
+esac
+case " $* " in
+*' -h '* | *' --help '*) exec "$root/packaging/wolfscale-setup" "$@" ;;
 esac
 
 as_root() {
@@ -31,7 +34,7 @@ if [ ! -e "$package" ] || [ -n "$(find "$root/Sources" "$root/packaging" "$root/
     "$root/scripts/package.sh"
 fi
 say "installing $package"
-as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y --install-recommends "$package"
+as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y "$recommends" "$package"
 remove_previous_installation
 
 as_root wolfscale-setup "$@"

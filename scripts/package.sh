@@ -49,6 +49,7 @@ put 755 "$binary" usr/bin/wolfscale
 strip --strip-unneeded --remove-section=.comment --remove-section=.note "$to/usr/bin/wolfscale"
 chrpath --delete "$to/usr/bin/wolfscale" >/dev/null
 put 755 "$files/wolfscale-setup" usr/sbin/wolfscale-setup
+put 755 "$files/setup-proxy" usr/lib/wolfscale/setup-proxy
 put 755 "$files/restart-agent" usr/lib/wolfscale/restart-agent
 put 644 "$files/wolfscale.service" usr/lib/systemd/system/wolfscale.service
 put 644 "$files/wolfscale-proxy.service" usr/lib/systemd/system/wolfscale-proxy.service

@@ -40,7 +40,7 @@ exclusive="$drivers|/(PacketWANTests/|TCPRelayTests/|theLogCrossesOnce)"
 beside_build='/(BadInputTests/|ConsolePageTests/|ServiceTests/|StoryTests/|(Bridge)?UpgradeTests/|aSiteThatWasSetBack|whatStopsTheApplier'
 beside_build+='|theNewPrimarySiteStaysOpen|withAWitnessTheOtherSite)'
 # These take a minute or more, so they start before the others.
-longest='/(ImportTests|LongLogTests|PrivilegedClientTests|SelfHealingTests|ServerOptionsTests|VerificationTests)/|Bridge'
+longest='/(AdoptionEquivalenceTests|KeyRotationTests|ProductionAdviceTests|ImportTests|LongLogTests|PrivilegedClientTests|SelfHealingTests|ServerOptionsTests|VerificationTests)/|Bridge'
 # The latest commit in Tests/Fixtures. The rolling upgrades start from it.
 previous_release=653148e
 upgrades=agentsOfAnEarlierRelease
@@ -80,7 +80,7 @@ lint() {
     job "swift format" swift format lint --strict --recursive --parallel Package.swift Sources Tests
     job "module structure" scripts/structure.py
     job shellcheck shellcheck -x .ci/run scripts/*.sh scripts/{lib,quickstart}/*.sh topologies/*/*.sh Tests/Support/bin/* \
-        Tests/Scripts/*.sh
+        Tests/Scripts/*.sh packaging/setup-proxy
 }
 
 module_tests() {
@@ -126,8 +126,9 @@ prepare_slow_tests() {
     local installation=$!
     build_previous_release
     wait $installation
-    # This time it only sets the variables.
+    # This time they only set the variables.
     need_slow_test_tools
+    need_minio || true
 }
 
 fuzzers() {
@@ -222,6 +223,7 @@ select_tests() {
     grep -P -- "$1" "$logs/tests" >"$logs/selected" || die "no test matches \"$1\"; \`swift test list\` prints all names"
     mv "$logs/selected" "$logs/tests"
     if lab_tests | grep -vE "$quick" >/dev/null; then stage "install drivers and tools" need_slow_test_tools; fi
+    if grep -q DeleteMarkers "$logs/tests"; then need_minio || true; fi
     if grep -q $upgrades "$logs/tests"; then stage "build the previous release" build_previous_release; fi
     if [ $release = yes ]; then
         stage "release build" build --product wolfscale

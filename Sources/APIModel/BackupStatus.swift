@@ -24,8 +24,13 @@ public struct BackupStatus: Sendable, Hashable, Codable {
     /// Why the last attempt failed.
     @OrNull public var failure: String?
 
+    /// The id of the key that encrypts new backups.
+    @OrNull public var key: String?
+    /// Problems that do not stop new backups, such as old ones that cannot be deleted.
+    @OrNull public var warnings: [String]?
+
     enum CodingKeys: String, CodingKey {
-        case member, waiting, failure
+        case member, waiting, failure, key, warnings
         case lastCopy = "last_copy"
         case loggedThrough = "logged_through_lsn"
         case loggedAt = "logged_at"

@@ -11,7 +11,7 @@ struct Wolfscale: AsyncParsableCommand {
             ValidateCommand.self, MembersCommand.self, SwitchoverCommand.self, RebuildCommand.self, PauseCommand.self,
             ResumeCommand.self, BridgeCommand.self, WALCommand.self, BackupCommand.self, RestoreCommand.self,
             RecoverCommand.self, UpgradeCommand.self, VerifyCommand.self, ImportCommand.self, ReleaseCommand.self,
-            OrphansCommand.self, CertCommand.self, TokenCommand.self, ProxyCommand.self,
+            OrphansCommand.self, CertCommand.self, KeysCommand.self, TokenCommand.self, ProxyCommand.self,
         ])
 
     static func main() async {

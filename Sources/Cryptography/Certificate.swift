@@ -105,6 +105,27 @@ public struct Certificate: Sendable, Hashable {
         return use { own in other.publicKey.use { X509_verify(own, $0) == 1 } }
     }
 
+    /// Whether its key usage allows both sides of a TLS connection.
+    public var isForClientAndServer: Bool {
+        use { x509 in
+            [X509_PURPOSE_SSL_CLIENT, X509_PURPOSE_SSL_SERVER].allSatisfy { X509_check_purpose(x509, $0, 0) == 1 }
+        }
+    }
+
+    /// Its issuer, that one's issuer and so on, as far as `candidates` has them. Of a renewed issuer, the newer one counts.
+    public func issuers(among candidates: [Certificate]) -> [Certificate] {
+        var path = [self]
+        while let last = path.last, last.subject != last.issuer,
+            let next = candidates.filter({ !path.contains($0) && last.isSigned(by: $0) }).max(by: {
+                $0.notAfter < $1.notAfter
+            })
+        { path.append(next) }
+        return Array(path.dropFirst())
+    }
+
+    public static let conversionAdvice =
+        "convert DER with `openssl x509`, .p7b with `openssl pkcs7 -print_certs`, and .pfx with `openssl pkcs12 -noenc`"
+
     /// Gives `body` the certificate as OpenSSL knows it.
     package func use<Result>(_ body: (OpaquePointer?) -> Result) -> Result {
         let x509 = Self.parse(der)
@@ -123,6 +144,15 @@ public struct Certificate: Sendable, Hashable {
         var parts = tm()
         guard ASN1_TIME_to_tm(time, &parts) == 1 else { return .distantPast }
         return Date(timeIntervalSince1970: Double(timegm(&parts)))
+    }
+}
+
+extension [Certificate] {
+    /// The order that TLS requires: the certificate of `key`, then its issuers upwards. Unchanged if none has that key.
+    public func ordered(for key: PublicKey) -> [Certificate] {
+        guard let leaf = first(where: { $0.publicKey == key }) else { return self }
+        let path = [leaf] + leaf.issuers(among: self)
+        return path + filter { !path.contains($0) }
     }
 }
 

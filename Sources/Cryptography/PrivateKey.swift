@@ -45,7 +45,13 @@ public struct PrivateKey: Sendable {
 
     /// Takes the first private key of the text. One that is encrypted cannot be read.
     public init(pem: String) throws(CertificateFailure) {
-        guard let key = Self.parse(pem) else { throw CertificateFailure("the private key cannot be read") }
+        guard let key = Self.parse(pem) else {
+            let hasPassphrase = pem.firstRange(of: "ENCRYPTED") != nil
+            throw CertificateFailure(
+                hasPassphrase
+                    ? "the private key has a passphrase; remove it with `openssl pkey`"
+                    : "the private key cannot be read")
+        }
         defer { EVP_PKEY_free(key) }
         self.init(key)
     }

@@ -82,7 +82,7 @@ enum ImportTable {
 
     /// Accounts with all privileges could write to a replica.
     static func requireLeader(_ session: SQLSession) throws(SQLError) {
-        guard try session.query("SELECT @@global.read_only").scalar == "0" else {
+        guard try session.query("SELECT \(SQLSession.isReadOnly)").scalar == "0" else {
             throw SQLError(kind: .server, errno: 1290, message: "the server is read-only")
         }
     }

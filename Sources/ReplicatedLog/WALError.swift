@@ -1,4 +1,5 @@
 import ClusterCore
+import Cryptography
 
 /// What can go wrong in the write-ahead log. The description says what happened, where, and what to do next.
 public enum WALError: Error, Hashable, Sendable {
@@ -29,7 +30,7 @@ public enum WALError: Error, Hashable, Sendable {
     /// A file written by a newer version of this software.
     case newerFormat(path: String, version: UInt32)
     /// The log is encrypted, and the key is missing.
-    case unknownKey(path: String, key: UInt32)
+    case unknownKey(path: String, key: KeyID)
     /// The entry is no longer kept; the log begins at `first`.
     case purged(requested: LSN, first: LSN)
     /// The entry is not there yet; the log ends at `last`.

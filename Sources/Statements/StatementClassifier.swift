@@ -291,8 +291,10 @@ extension StatementClassifier {
             case .word where isFirst && keyword == .statement: return statementWithSettings()
             case .word where isFirst && keyword == .password:
                 return rest(StatementSummary(verb: .atomicWrite, route: .leader, effects: .writes))
-            case .word where isFirst && (keyword == .role || keyword == .default):
+            case .word where isFirst && (keyword == .role || keyword == .default || matches(token, "PATH")):
                 summary.effects.formUnion([.leaderOnly, .untold])
+            case .word where last?.keyword == .session && matches(token, "AUTHORIZATION"):
+                summary.effects.insert(.changesAccount)
             case .word where keyword == .global: summary.effects.insert(.writes)
             case .word where keyword == .timestamp || keyword == .randomSeed:
                 summary.effects.formUnion([.leaderOnly, .untold])
@@ -305,7 +307,7 @@ extension StatementClassifier {
                 depth += 1
                 if routeOfCall() > .anywhere { summary.effects.insert(.opaque) }
             // A view or a table may bring functions with it.
-            case .word where depth > 0 && keyword == .beforeParenthesis && isFrom(token):
+            case .word where depth > 0 && keyword == .beforeParenthesis && matches(token, "FROM"):
                 summary.effects.insert(.opaque)
             case .symbol(UInt8(ascii: ")")): depth -= 1
             case .symbol(UInt8(ascii: ",")) where depth == 0: awaited = nil
@@ -338,7 +340,9 @@ extension StatementClassifier {
         return summary
     }
 
-    private func isFrom(_ token: SQLToken) -> Bool { WordKey(bytes[token.range]) == WordKey("FROM") }
+    private func matches(_ token: SQLToken, _ word: StaticString) -> Bool {
+        WordKey(bytes[token.range]) == WordKey(word)
+    }
 
     /// `SET STATEMENT name = value, … FOR …`: goes where the statement behind FOR goes.
     private mutating func statementWithSettings() -> StatementSummary {

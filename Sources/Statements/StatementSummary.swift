@@ -29,6 +29,8 @@ public struct StatementEffects: OptionSet, Hashable, Sendable {
     @inlinable public static var leaderOnly: StatementEffects { StatementEffects(rawValue: 1 << 5) }
     /// Changes the session in a way that nobody can ask for, so it ends with the leader's connection: SET ROLE.
     @inlinable public static var untold: StatementEffects { StatementEffects(rawValue: 1 << 11) }
+    /// SET SESSION AUTHORIZATION, from MariaDB 12 on.
+    @inlinable public static var changesAccount: StatementEffects { StatementEffects(rawValue: 1 << 13) }
     /// Changes what the server tracks for the client.
     @inlinable public static var tracking: StatementEffects { StatementEffects(rawValue: 1 << 6) }
     /// `SET @@name = …`: the server does not tell the new value, but can be asked (``AssignedVariables``).

@@ -21,7 +21,7 @@ public final class TLSContext: @unchecked Sendable {  // OpenSSL lets threads sh
     }
 
     let handle: OpaquePointer
-    let trust: Trust
+    public let trust: Trust
 
     /// - Parameter identity: nil for a client that shows no certificate.
     public init(_ identity: TLSIdentity?, trusting trust: Trust, from version: Version) throws(CertificateFailure) {
@@ -65,6 +65,8 @@ public final class TLSContext: @unchecked Sendable {  // OpenSSL lets threads sh
             mode = SSL_VERIFY_PEER
         case .judged: break
         }
+        // An issuing CA may be trusted without its root.
+        X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(handle), UInt(X509_V_FLAG_PARTIAL_CHAIN))
         SSL_CTX_set_verify(handle, mode, nil)
         SSL_CTX_set_cert_verify_callback(handle, { check, _ in TLSSession.verify(check) ? 1 : 0 }, nil)
     }
@@ -77,10 +79,12 @@ public struct TLSIdentity: Sendable {
     public var issuers: [Certificate]
     var key: PrivateKey
 
-    /// - Parameter chain: the certificate first, then those that signed it.
+    /// - Parameter chain: the certificate and its issuers, in any order.
     public init(chain: [Certificate], keyPEM: String) throws(CertificateFailure) {
+        key = try PrivateKey(pem: keyPEM)
+        let chain = chain.ordered(for: key.publicKey)
         guard let first = chain.first else { throw CertificateFailure("there is no certificate (BEGIN CERTIFICATE)") }
-        (certificate, issuers, key) = (first, Array(chain.dropFirst()), try PrivateKey(pem: keyPEM))
+        (certificate, issuers) = (first, Array(chain.dropFirst()))
     }
 
     /// Reads two PEM files; blocks.
@@ -123,7 +127,7 @@ extension Certificate {
     public static func all(inFile path: String) throws(CertificateFailure) -> [Certificate] {
         let certificates = try all(inPEM: text(of: path))
         guard !certificates.isEmpty else {
-            throw CertificateFailure("\(path) holds no certificate (BEGIN CERTIFICATE)")
+            throw CertificateFailure("\(path) holds no certificate (BEGIN CERTIFICATE); \(conversionAdvice)")
         }
         return certificates
     }

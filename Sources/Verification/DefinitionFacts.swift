@@ -108,11 +108,6 @@ enum DefinitionFacts {
             CHARACTER_SET_CLIENT, COLLATION_CONNECTION, DATABASE_COLLATION, ACTION_STATEMENT)
             """, "information_schema.TRIGGERS WHERE TRIGGER_SCHEMA \(TableRange.isOrdinary)"
         ),
-        (
-            "CONCAT('table ', REPLACE(f.FOR_NAME, '/', '.'), ': foreign key on ', c.FOR_COL_NAME)",
-            "CONCAT_WS(' ', REPLACE(f.REF_NAME, '/', '.'), c.REF_COL_NAME, c.POS, f.TYPE)",
-            "information_schema.INNODB_SYS_FOREIGN f JOIN information_schema.INNODB_SYS_FOREIGN_COLS c ON c.ID = f.ID"
-        ),
     ]
 
     // MARK: Tables
@@ -153,6 +148,20 @@ enum DefinitionFacts {
                 CONCAT_WS(' ', COLUMN_NAME, CONCAT('(', SUB_PART, ')'), COLLATION, IF(NON_UNIQUE, NULL, 'UNIQUE'), \
                 INDEX_TYPE, INDEX_COMMENT)
                 """, source("STATISTICS")
+            ),
+            // From MariaDB 12.1 on, the name of a foreign key is unique only in its table, and generated names differ.
+            (
+                "CONCAT(\(name), ': foreign key on ', COLUMN_NAME)",
+                """
+                CONCAT_WS(' ', CONCAT(REFERENCED_TABLE_SCHEMA, '.', REFERENCED_TABLE_NAME), REFERENCED_COLUMN_NAME, \
+                ORDINAL_POSITION, 'ON UPDATE', UPDATE_RULE, 'ON DELETE', DELETE_RULE)
+                """,
+                """
+                (SELECT DISTINCT * FROM \(source("KEY_COLUMN_USAGE")) AND REFERENCED_TABLE_NAME IS NOT NULL) AS key_columns JOIN \
+                (SELECT DISTINCT CONSTRAINT_SCHEMA, TABLE_NAME, CONSTRAINT_NAME, UPDATE_RULE, DELETE_RULE \
+                FROM information_schema.REFERENTIAL_CONSTRAINTS WHERE \(range.condition(schema: "CONSTRAINT_SCHEMA"))) AS rules \
+                USING (CONSTRAINT_SCHEMA, TABLE_NAME, CONSTRAINT_NAME)
+                """
             ),
             // A column's check keeps its name when the column is renamed, but gets the new one in a copy.
             (

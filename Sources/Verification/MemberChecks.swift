@@ -59,7 +59,7 @@ final class MemberChecks {
     ) async throws(SQLError) -> Value {
         guard driver.isPrimary else { throw SQLError(kind: .client, message: "this node leads no more") }
         return try await runner.run { session throws(SQLError) in
-            guard try session.query("SELECT @@global.read_only").scalar == "0" else {
+            guard try session.query("SELECT \(SQLSession.isReadOnly)").scalar == "0" else {
                 throw SQLError(kind: .client, message: "this server takes no writes any more")
             }
             return try body(session)

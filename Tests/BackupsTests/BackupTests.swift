@@ -1,4 +1,5 @@
 import ClusterCore
+import Cryptography
 import Foundation
 import Synchronization
 import Testing
@@ -57,6 +58,8 @@ import Testing
         #expect(BackupAssignment.choose([leader], current: number(2)) == number(2))
         #expect(BackupAssignment.choose([leader], current: nil) == number(1))
         #expect(BackupAssignment.choose([leader, follower], current: number(1)) == number(2))
+        let keyless = BackupAssignment.Candidate(number: number(2), isPrimary: false, hasKey: false)
+        #expect(BackupAssignment.choose([leader, keyless], current: number(2)) == number(1))
         #expect(BackupAssignment.choose([], current: nil) == nil)
     }
 
@@ -69,9 +72,9 @@ import Testing
 
     @Test func objectsAreReadBackAndDamageIsFound() throws {
         try withStore { folder in
-            let secret = String(repeating: "k", count: 32)
+            let secret = MasterKey(secret: "one")
             for key in [nil, secret] {
-                let store = try SealedStore(folder, secret: key)
+                let store = SealedStore(store: folder, keys: [secret], writeKey: key)
                 try store.put("a/b", [1, 2, 3])
                 #expect(try store.get("a/b") == [1, 2, 3])
                 #expect(try store.list("a/") == ["a/b"])
@@ -87,18 +90,12 @@ import Testing
                 try store.delete("a/b")
                 try store.delete("a/c")
             }
-            try SealedStore(folder, secret: secret).put("x", [1])
-            #expect(throws: BackupError.self) { try SealedStore(folder, secret: nil).get("x") }
-            #expect(throws: BackupError.self) { try SealedStore(folder, secret: secret + "k").get("x") }
-            try SealedStore(folder, secret: nil).put("x", [1])
-            #expect(throws: BackupError.self) { try SealedStore(folder, secret: secret).get("x") }
-            #expect(throws: BackupError.self) { try SealedStore(folder, secret: "short") }
         }
     }
 
     @Test func twoClustersDoNotShareAStore() throws {
         try withStore { folder in
-            let catalog = BackupCatalog(try SealedStore(folder, secret: nil))
+            var catalog = try BackupCatalog(folder)
             try catalog.claim(for: BackupCatalog.Owner(id: "a", name: "shop"))
             try catalog.claim(for: BackupCatalog.Owner(id: "a", name: "shop"))
             #expect(throws: BackupError.self) { try catalog.claim(for: BackupCatalog.Owner(id: "b", name: "shop")) }
@@ -110,19 +107,20 @@ import Testing
         let files = FileManager.default
         let folder = files.temporaryDirectory.path + "/wolfscale-store-\(UUID().uuidString)"
         defer { for path in [folder, folder + ".away"] { try? files.removeItem(atPath: path) } }
-        let catalog = try BackupCatalog.open(folder, secret: nil)
+        func open() throws -> BackupCatalog { try BackupCatalog(FolderStore(folder, marker: BackupCatalog.ownerName)) }
         let owner = BackupCatalog.Owner(id: "a", name: "shop")
-        #expect(throws: BackupError.self) { try catalog.copies() }
-        #expect(throws: BackupError.self) { try catalog.claim(for: owner) }
+        #expect(throws: BackupError.self) { try open() }
         #expect(!files.fileExists(atPath: folder))
 
         try files.createDirectory(atPath: folder, withIntermediateDirectories: true)
+        var catalog = try open()
         try catalog.claim(for: owner)
         let piece = LogPiece(era: 0, first: LSN(1), last: LSN(2))
         try catalog.put(piece, [1])
         try files.moveItem(atPath: folder, toPath: folder + ".away")
         try files.createDirectory(atPath: folder, withIntermediateDirectories: true)
         #expect(throws: BackupError.self) { try catalog.put(piece, [1]) }
+        catalog = try open()
         #expect(throws: BackupError.self) { try catalog.claim(for: owner, mayBeEmpty: false) }
         #expect(try files.contentsOfDirectory(atPath: folder) == [])
     }
@@ -191,9 +189,18 @@ import Testing
         }
     }
 
+    @Test func aFolderThatCannotBeReadIsNoShortListing() throws {
+        try withStore { folder in
+            try folder.put("copies/a/record", [1])
+            try FileManager.default.createSymbolicLink(atPath: folder.folder + "/copies/b", withDestinationPath: "b")
+            #expect(throws: BackupError.self) { try folder.list("copies/") }
+            #expect(throws: BackupError.self) { try folder.has("copies/b/record") }
+        }
+    }
+
     @Test func twoCopiesOfOneSecondHaveTwoNames() throws {
         try withStore { folder in
-            let (catalog, time) = (BackupCatalog(folder), Date(timeIntervalSince1970: 0))
+            let (catalog, time) = (try BackupCatalog(folder), Date(timeIntervalSince1970: 0))
             try folder.put("copies/\(try catalog.unusedID(at: time))/000001", [1])
             #expect(try catalog.unusedID(at: time) == "19700101-000001")
         }
@@ -201,7 +208,7 @@ import Testing
 
     @Test func theLastBackupIsNotDeletedByMistake() throws {
         try withStore { folder in
-            let catalog = BackupCatalog(try SealedStore(folder, secret: nil))
+            let catalog = try BackupCatalog(folder)
             for id in ["20260101-000000", "20260102-000000"] {
                 try folder.put("copies/\(id)/000001", [1])
                 var content = StoredCopy.Content()
@@ -214,15 +221,18 @@ import Testing
                         node: "db1"))
             }
             // It was begun three hours earlier, and may hold anything that was written until then.
-            #expect(try catalog.copies().last?.since == "2026-01-02T03:00:01Z")
+            #expect(try catalog.inventory().copies.last?.since == "2026-01-02T03:00:01Z")
             for id in ["", ".", "..", "../copies", "20260101-000000/", "20260103-000000"] {
                 #expect(throws: BackupError.self) { try catalog.delete(id, evenTheLast: true) }
             }
-            #expect(try catalog.copies().count == 2)
+            #expect(try catalog.inventory().copies.count == 2)
+            // Without its log, the other one is no backup.
+            #expect(throws: BackupError.self) { try catalog.delete("20260102-000000", evenTheLast: false) }
+            try catalog.put(LogPiece(era: 0, first: LSN(2), last: LSN(2)), [])
             try catalog.delete("20260102-000000", evenTheLast: false)
             #expect(throws: BackupError.self) { try catalog.delete("20260101-000000", evenTheLast: false) }
             try catalog.delete("20260101-000000", evenTheLast: true)
-            #expect(try catalog.copies().isEmpty)
+            #expect(try catalog.inventory().copies.isEmpty)
         }
     }
 }

@@ -45,6 +45,42 @@ import Testing
         }
     }
 
+    @Test func comeFromAWebIdentity() throws {
+        let server = try StubHTTPServer { request in
+            guard request.hasPrefix("POST / "),
+                request.contains("Action=AssumeRoleWithWebIdentity&RoleArn=arn%3Arole%2Fb&"),
+                let token = request.firstMatch(of: /WebIdentityToken=(good\d)$/)?.1
+            else { return (400, "<ErrorResponse><Error><Code>ExpiredTokenException</Code></Error></ErrorResponse>") }
+            return (
+                200,
+                """
+                <AssumeRoleWithWebIdentityResponse xmlns="https://sts.amazonaws.com/doc/2011-06-15/">
+                  <AssumeRoleWithWebIdentityResult><Credentials>
+                    <SessionToken>T</SessionToken><SecretAccessKey>S</SecretAccessKey><AccessKeyId>\(token)</AccessKeyId>
+                    <Expiration>\(Date(timeIntervalSinceNow: 200).ISO8601Format())</Expiration>
+                  </Credentials></AssumeRoleWithWebIdentityResult>
+                </AssumeRoleWithWebIdentityResponse>
+                """
+            )
+        }
+        defer { withExtendedLifetime(server) {} }
+        try withFile("good1\n") { token in
+            let endpoint = ["AWS_ENDPOINT_URL_STS": server.address]
+            let variables = endpoint.merging(["AWS_WEB_IDENTITY_TOKEN_FILE": token, "AWS_ROLE_ARN": "arn:role/b"]) {
+                $1
+            }
+            let keys = try BucketKeys(variables, file: token + "-missing")
+            #expect(try keys.current() == BucketKey(id: "good1", secret: "S", token: "T"))
+            try "good2".write(toFile: token, atomically: true, encoding: .utf8)
+            #expect(try keys.current().id == "good2", "the credentials expire soon, and the token was replaced")
+            try "old".write(toFile: token, atomically: true, encoding: .utf8)
+            try withFile("web_identity_token_file = \(token)\nrole_arn = arn:role/b") { file in
+                let refusal = #expect(throws: BackupError.self) { try BucketKeys(endpoint, file: file).current() }
+                #expect(refusal?.description.contains("ExpiredTokenException") == true)
+            }
+        }
+    }
+
     /// The server stands for the address at which a cloud tells a machine about itself.
     @Test func ofTheMachinesRoleAreRenewedBeforeTheyEnd() throws {
         let lent = Mutex((count: 0, seconds: 3_600.0, works: true))

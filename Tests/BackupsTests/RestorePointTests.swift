@@ -17,7 +17,7 @@ import Testing
         let folder = FileManager.default.temporaryDirectory.path + "/wolfscale-restore-\(UUID().uuidString)"
         try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
         defer { try? FileManager.default.removeItem(atPath: folder) }
-        let catalog = try BackupCatalog.open(folder, secret: nil)
+        var catalog = try BackupCatalog(FolderStore(folder))
         try catalog.claim(for: BackupCatalog.Owner(id: "a", name: "shop"))
         try body(catalog)
     }
@@ -81,7 +81,7 @@ import Testing
             try store(4...12, in: catalog)
             try store(copy: 20, 22, in: catalog)
             try store(21...30, in: catalog)
-            let intervals = try RestorableInterval.all(in: catalog)
+            let intervals = try RestorableInterval.all(catalog.inventory(), in: catalog)
             #expect(intervals.map(\.since) == [time(30), time(220)])
             #expect(intervals.map(\.until) == [time(120), time(300)])
             let error = #expect(throws: RestorePoint.Missing.self) {
@@ -95,6 +95,17 @@ import Testing
                 try RestorePoint.find(.gtid(GTID(domain: 0, server: 1, sequence: 15)), in: catalog)
             }
             #expect(try RestorePoint.find(.time(time(90)), in: catalog).end == LSN(9))
+        }
+    }
+
+    @Test func aMissingEndOfTheLogNeedsConsent() throws {
+        try withCatalog { catalog in
+            try store(copy: 3, 3, in: catalog)
+            try store(4...12, in: catalog)
+            try catalog.put(StoredLogEnd(era: 0, lsn: LSN(20), time: time(200)))
+            let error = #expect(throws: RestorePoint.Missing.self) { try RestorePoint.find(.latest, in: catalog) }
+            #expect(error?.description.contains("--allow-incomplete") == true)
+            #expect(try RestorePoint.find(.latestAvailable, in: catalog).end == LSN(12))
         }
     }
 

@@ -12,8 +12,9 @@ import Testing
         defer { withExtendedLifetime(server) {} }
         try body(
             S3Store(
-                "s3://bucket?endpoint=\(server.address)",
-                environment: ["AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret"]))
+                client: S3Client(
+                    "s3://bucket?endpoint=\(server.address)",
+                    environment: ["AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret"])))
         #expect(left.withLock { $0.isEmpty })
     }
 
@@ -38,6 +39,25 @@ import Testing
     @Test func somebodyElsesPageIsNoEmptyList() throws {
         try withBucket([(200, "<html>log in</html>")]) { store in
             #expect(throws: BackupError.self) { try store.list("") }
+        }
+    }
+
+    @Test(arguments: [
+        "<IsTruncated>true</IsTruncated></ListBucketResult>", "</ListBucketResult>", "<IsTruncated>false</IsTruncated>",
+    ])
+    func aListingWithoutAnEndIsAnError(rest: String) throws {
+        try withBucket([page("a", hasMore: true), (200, "<ListBucketResult>" + rest)]) { store in
+            #expect(throws: BackupError.self) { try store.list("") }
+        }
+    }
+
+    @Test(arguments: [("", "Enabled", false), ("", "Disabled", true), ("other/", "Enabled", true)])
+    func aVersionedBucketNeedsALifecycleRule(prefix: String, status: String, keeps: Bool) throws {
+        let versioning = (200, "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")
+        let rule = "<Filter><Prefix>\(prefix)</Prefix></Filter><Status>\(status)</Status><NoncurrentVersionExpiration/>"
+        try withBucket([versioning, (200, "<LifecycleConfiguration><Rule>\(rule)</Rule></LifecycleConfiguration>")]) {
+            let found = try $0.keepsDeletedObjects()
+            #expect(found == keeps)
         }
     }
 

@@ -66,8 +66,11 @@ extension LabTests {
                 try bringBackATable(cluster, to: moments[60])
                 // The agent's own environment must not reach the scratch server.
                 let check = ["backup", "check", "--config", leader.configuration, "--directory", folder + "/check"]
+                let bystander = folder + "/check/20260101"
+                try FileManager.default.createDirectory(atPath: bystander, withIntermediateDirectories: true)
                 try Lab.run(Lab.agent, check, environment: ["WOLFSCALE_NODE_DATA_DIR": leader.dataDirectory])
                 #expect(FileManager.default.fileExists(atPath: leader.dataDirectory + "/mariadb"))
+                #expect(rmdir(bystander) == 0, "a folder with a numeric name is no leftover")
                 try interrupt(check, in: folder + "/check")
 
                 // Without the key, and with a damaged object, nothing is taken for good.
@@ -195,6 +198,49 @@ extension LabTests {
                 let refused = try Lab.run(
                     Lab.agent, ["backup", "list", "--config", node.configuration], environment: wrong, expecting: 1)
                 #expect(refused.output.contains("SignatureDoesNotMatch"), "\(refused.output)")
+            }
+        }
+
+        @Test(.needs(.minIO)) func backupsThatDeleteMarkersHideAreRestored() throws {
+            let bucket = try MinIO()
+            defer { bucket.remove() }
+            try LabTests.withCluster("locked", nodes: 0) { cluster in
+                let node = try cluster.addNode(
+                    prefix: ["env"] + MinIO.credentials.map { "\($0)=\($1)" },
+                    more: ["backup": ["destination = \"\(bucket.destination)\"", "log_interval_seconds = 1"]])
+                try cluster.start(1)
+                try node.client().query("CREATE TABLE t (id INT PRIMARY KEY) SELECT 7 AS id")
+                try cluster.waitUntilBackedUp()
+                #expect(try cluster.command(node, ["validate", "--production"]).contains("add a lifecycle rule"))
+                #expect(try cluster.command(node, ["keys"]).contains("backups: 1"))
+                let id = try #require(node.status().backup?.lastCopy)
+                node.endAgent()
+                for name in ["cluster", "stored", "copies/\(id)/record", "copies/\(id)/000001"] {
+                    try bucket.delete(name)
+                }
+                #expect(try cluster.command(node, ["backup", "list"]).contains("--include-deleted"))
+                #expect(try cluster.command(node, ["backup", "list", "--include-deleted"]).contains(id))
+                #expect(
+                    try cluster.restore(at: node, ["--include-deleted"], query: "SELECT id FROM shop.t").value == "7")
+            }
+        }
+
+        @Test func backupsContinueWhenOldOnesCannotBeDeleted() throws {
+            try LabTests.withCluster("unpruned", nodes: 0) { cluster in
+                // Pruning takes this for a killed writer's file, and not even root can unlink a directory.
+                let obstacle = cluster.folder + "/store/part.new"
+                try Lab.run("sh", ["-c", "mkdir -p \(obstacle) && touch -d yesterday \(obstacle)"])
+                let node = try cluster.addNode(more: [
+                    "backup": ["destination = \"\(cluster.folder)/store\"", "keep = 1", "log_interval_seconds = 1"]
+                ])
+                try cluster.start(1)
+                try cluster.waitUntilBackedUp()
+                try cluster.command(node, ["backup", "now"])
+                #expect(try cluster.objects(node, ["backup", "list"]).count == 2)
+                #expect(try node.warnings().contains("old backups cannot be deleted"))
+                rmdir(obstacle)
+                try cluster.command(node, ["backup", "now"])
+                #expect(try cluster.objects(node, ["backup", "list"]).count == 1 && node.warnings() == "")
             }
         }
 

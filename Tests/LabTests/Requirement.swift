@@ -27,6 +27,9 @@ struct Requirement: Sendable {
     static let connectorC = Requirement(name: "Connector/C 3.4, which is installed with micromamba") {
         environment["WOLFSCALE_CONNECTOR_C"] != nil
     }
+    static let minIO = Requirement(name: "MinIO, which is installed with micromamba") {
+        MinIO.program.map(FileManager.default.isExecutableFile) == true
+    }
     static let drivers = Requirement(name: "all drivers of Tests/LabTests/Clients/drivers") {
         try DriverProgram.all().filter { !$0.isOptional }.allSatisfy { try $0.isInstalled }
     }

@@ -1,6 +1,7 @@
 import Foundation
 import Glibc
 import LabSupport
+import MariaDBClient
 import Testing
 
 extension LabTests {
@@ -57,6 +58,70 @@ extension LabTests {
             #expect(stopping.contains("STOPPING=1"))
             node.endAgent()
             #expect(node.exitStatus == 0 && node.databasePID == nil)
+        }
+
+        @Test func theServersLogsAreRotated() throws {
+            let options = ["slow_query_log", "slow_query_log_file=slow.log"]
+            let settings = ["database": ["log_max_size_mb = 1", "server_options = \(options)"]]
+            try LabTests.withCluster(
+                "rotation", nodes: 1, settings: LabCluster.patientElections.merging(settings) { $1 }
+            ) { cluster in
+                let node = cluster.nodes[0]
+                let logs = ["/mariadbd.err", "/mariadb/slow.log"].map { node.dataDirectory + $0 }
+                for log in logs {
+                    try Lab.run("sh", ["-c", "echo oldest >$0.5; echo old >$0.4; seq 200000 >>$0", log])
+                }
+                for log in logs {
+                    try Lab.eventually("\(log) is rotated") { access(log + ".1", F_OK) == 0 && access(log, F_OK) == 0 }
+                    #expect(try String(contentsOfFile: log + ".5", encoding: .utf8) == "old\n")
+                }
+                try node.client().query("SET STATEMENT long_query_time = 0 FOR SELECT 'after the rotation'")
+                try Lab.eventually("the new file is used") {
+                    try Lab.run("cat", [logs[1]]).output.contains("after the rotation")
+                }
+                #expect(try !"\(node.administrator().query("SHOW BINLOG EVENTS").rows)".contains(" LOGS"))
+            }
+        }
+
+        @Test func aProxyRunsWithANodesFileAndWithTheInstallersFile() throws {
+            try LabTests.withCluster("proxies", nodes: 1, settings: LabCluster.patientProxied) { cluster in
+                let (node, port) = (cluster.nodes[0], try FreePort.take())
+                let setup =
+                    URL(filePath: #filePath).deletingLastPathComponent().path + "/../../packaging/wolfscale-setup"
+                let installer = URL(filePath: setup).deletingLastPathComponent().path + "/../scripts/install_service.sh"
+                #expect(try Lab.run(installer, ["proxy", "--help"]).output.contains("--members"))
+                try node.administrator().query(
+                    "GRANT SELECT ON mysql.global_priv TO router IDENTIFIED BY '\(LabNode.token)'")
+                let secret = node.folder + "/token"
+                try Lab.run(
+                    setup,
+                    [
+                        "--proxy", "--members", "127.0.0.1:\(node.apiPort)", "--token-file", secret, "--password-file",
+                        secret,
+                        "--listen", "127.0.0.1:\(port)", "--output", cluster.folder,
+                    ],
+                    environment: ["PATH": URL(filePath: Lab.agent).deletingLastPathComponent().path + ":/usr/bin:/bin"])
+
+                for file in [node.configuration, cluster.folder + "/proxy.toml"] {
+                    let log = file + ".log"
+                    let proxy = try Child(
+                        [Lab.agent, "proxy", "--listen", "127.0.0.1:\(port)", "--config", file], output: .file(log))
+                    defer { proxy.end() }
+                    var login = SQLConfiguration(
+                        address: .tcp(host: "127.0.0.1", port: port), user: LabNode.user, password: LabNode.password,
+                        connectTimeout: .seconds(60))
+                    let session: SQLSession = try Lab.eventually("the proxy serves") { try SQLSession(login) }
+                    proxy.signal(SIGHUP)
+                    try Lab.eventually("it reloads") {
+                        try String(contentsOfFile: log, encoding: .utf8).contains("SIGHUP")
+                    }
+                    try session.query("CREATE OR REPLACE TABLE shop.t (id SERIAL)")
+                    let refusal = #expect(throws: SQLError.self) { try session.query("SET SESSION AUTHORIZATION a") }
+                    #expect(refusal?.errno == 1235)
+                    login.password = "wrong"
+                    #expect(throws: SQLError.self) { try SQLSession(login) }
+                }
+            }
         }
 
         @Test func leavesTheFilesOfOtherServersAlone() throws {

@@ -64,6 +64,30 @@ extension LabTests {
             }
         }
 
+        /// From MariaDB 12.1 on, generated names differ from those of earlier releases, and repeat between tables.
+        @Test func foreignKeysAreComparedByTableAndNotByName() throws {
+            try LabTests.withCluster("foreign-keys", nodes: 2) { cluster in
+                let (leader, follower) = (try cluster.leader(), try cluster.followers()[0])
+                for schema in ["a", "b"] {
+                    try leader.administrator().query("CREATE DATABASE \(schema)")
+                    try leader.administrator().query(
+                        "CREATE TABLE \(schema).t (id INT PRIMARY KEY, p INT, KEY (p), CONSTRAINT `1` FOREIGN KEY (p) REFERENCES t (id))"
+                    )
+                }
+                try cluster.waitUntilApplied()
+                let session = try follower.administrator()
+                try session.query("SET SESSION sql_log_bin = 0")
+                for (schema, rule) in [("a", ""), ("b", "ON DELETE CASCADE")] {
+                    try session.query(
+                        "ALTER TABLE \(schema).t DROP FOREIGN KEY `1`, ADD FOREIGN KEY (p) REFERENCES t (id) \(rule)")
+                }
+                let found = try cluster.command(leader, ["verify"], expecting: 1)
+                #expect(
+                    found.contains("table b.t: foreign key on p") && found.contains("CASCADE")
+                        && !found.contains("a.t"), "\(found)")
+            }
+        }
+
         @Test func accountsAndDefinitionsThatSomebodyChangedAreFoundAndRepaired() throws {
             try LabTests.withCluster("definitions") { cluster in
                 try Workload.prepare(cluster)

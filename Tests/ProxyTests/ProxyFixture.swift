@@ -121,6 +121,7 @@ final class ProxyFixture: Sendable {
             case "safe": [ProxyAccount(host: "%", user: "safe", methods: [.empty], transport: .encrypted)]
             case "sealed": [ProxyAccount(host: "%", user: "sealed", methods: [.empty], transport: .certified)]
             case "ed": [ProxyAccount(host: "%", user: "ed", methods: [.other(plugin: "ed25519")])]
+            case "sha2": [ProxyAccount(host: "%", user: "sha2", methods: [.other(plugin: "caching_sha2_password")])]
             case "near":
                 [
                     ProxyAccount(host: "127.0.0.1", user: "near", methods: [.empty]),

@@ -3,6 +3,7 @@ import LabSupport
 import MariaDBClient
 import Proxy
 import Statements
+import TLS
 import Testing
 
 /// TLS between clients and the proxy, and between the proxy and databases.
@@ -109,7 +110,9 @@ import Testing
         let server = try await SharedServer.server()
         try await ProxyFixture.makeAccounts(server)
         try await ProxyFixture.with(leader: server) {
-            do { try $0.useTLS(certificate: files.certificate, privateKey: files.key) } catch { Issue.record(error) }
+            do { $0.tls = try ServerCertificate(certificate: files.certificate, privateKey: files.key) } catch {
+                Issue.record(error)
+            }
         } _: { fixture in
             var login = fixture.configuration
             (login.user, login.password) = ("safe", nil)
@@ -125,6 +128,34 @@ import Testing
         }
     }
 
+    /// Debian's server lacks that plugin. The proxy passes on any exchange, so `ed25519` stands in for it at the server.
+    @Test func cachingSHA2UsesTLSOnBothSidesOrOnNeither() async throws {
+        let files = try TestCertificates()
+        defer { files.remove() }
+        let certificate = try ServerCertificate(certificate: files.certificate, privateKey: files.key)
+        try await withServer(files) { server in
+            try await server.sql("RENAME USER ed TO sha2; SET GLOBAL require_secure_transport = OFF")
+            for databaseTLS in [nil, try DatabaseTLS(.anybody)] {
+                try await ProxyFixture.with(leader: server) {
+                    ($0.tls, $0.databaseTLS) = (certificate, databaseTLS)
+                } _: { fixture in
+                    for tls in [nil, SQLConfiguration.TLS(verifiesServer: false)] {
+                        var login = fixture.configuration
+                        (login.user, login.tls) = ("sha2", tls)
+                        guard tls != nil || databaseTLS == nil else {
+                            #expect(try await errno(login)?.1.contains("needs a TLS connection") == true)
+                            continue
+                        }
+                        let cipher = try await withSession(login) { session throws(SQLError) in
+                            try session.query("SHOW SESSION STATUS LIKE 'Ssl_cipher'").rows[0][1]
+                        }
+                        #expect((cipher == "") == (tls == nil))
+                    }
+                }
+            }
+        }
+    }
+
     /// The proxy can't repeat such a login, so it passes the exchange on: to the leader's database only.
     @Test func accountsWithEd25519() async throws {
         let files = try TestCertificates(host: "IP:127.0.0.1")
@@ -133,7 +164,7 @@ import Testing
         try await withServer(files) { server in
             try await ProxyFixture.with(leader: server, replica: server) {
                 $0.databaseTLS = tls
-                do { try $0.useTLS(certificate: files.certificate, privateKey: files.key) } catch {
+                do { $0.tls = try ServerCertificate(certificate: files.certificate, privateKey: files.key) } catch {
                     Issue.record(error)
                 }
             } _: { fixture in
@@ -174,7 +205,9 @@ import Testing
         let server = try await SharedServer.server()
         try await ProxyFixture.makeAccounts(server)
         try await ProxyFixture.with(leader: server) {
-            do { try $0.useTLS(certificate: files.certificate, privateKey: files.key) } catch { Issue.record(error) }
+            do { $0.tls = try ServerCertificate(certificate: files.certificate, privateKey: files.key) } catch {
+                Issue.record(error)
+            }
             $0.requiresTLS = true
         } _: { fixture in
             let failure = try #require(try await errno(fixture.configuration))

@@ -1,4 +1,5 @@
 import ClusterCore
+import Cryptography
 import DiskSimulation
 import NIOCore
 import Testing
@@ -8,10 +9,11 @@ import Testing
 /// The rows of encrypted tables must not lie in clear in the log.
 @Suite struct EncryptionTests {
     private static let secret = "a secret customer"
+    private static let one = MasterKey(secret: "one")
 
     private static func options(_ secrets: String...) -> Log.Options {
         var options = Log.Options.small
-        options.cipher = LogCipher(secrets: secrets)
+        options.cipher = LogCipher(active: secrets.first.map(MasterKey.init), others: secrets.map(MasterKey.init))
         return options
     }
 
@@ -76,18 +78,56 @@ import Testing
 
     /// Whoever can write to the disk, but has no key, must not be able to put one transaction in the place of another.
     @Test func aPayloadBelongsToItsPlace() throws {
-        let cipher = try #require(LogCipher(secrets: ["one"]))
-        let first = try cipher.seal(Self.batch(1))
-        let second = try cipher.seal(Self.batch(2))
+        let (cipher, key) = (LogCipher(active: Self.one), SegmentKey(Self.one))
+        let first = try key.seal(Self.batch(1))
+        let second = try key.seal(Self.batch(2))
         #expect(try cipher.open(first) == Self.batch(1))
         var bytes = first.bytes.getSlice(at: 0, length: first.header.headerBytes) ?? ByteBuffer()
         bytes.writeBytes(second.bytes.readableBytesView.dropFirst(second.header.headerBytes))
         #expect(throws: BatchFault.self) { try cipher.open(Batch(header: first.header, bytes: bytes)) }
     }
 
+    @Test func eachSegmentHasItsOwnKeyAndOneMasterKey() throws {
+        let log = try SimulatedLog(options: Self.options("one"))
+        let two = MasterKey(secret: "two")
+        var batches: [Batch] = []
+        while log.log.segments.count < 4 {
+            if batches.count == 1 { log.log.cipher?.update(active: two, others: []) }
+            batches.append(try Self.batch(UInt64(batches.count + 1)))
+            try log.append(batches[batches.count - 1])
+        }
+        log.log.close()
+        let prefixes = try log.log.segments.map { segment in
+            var file = ByteBuffer(
+                bytes: try #require(log.disk.contents(segment.path)).dropFirst(SegmentHeader.blockBytes))
+            var found: Set<[UInt8]> = []
+            while let batch = try? Batch(peeking: file, at: file.readerIndex) {
+                #expect(batch.keyID == (batch.first == LSN(1) ? Self.one.id : two.id))
+                found.insert(Array(batch.bytes.readableBytesView.dropFirst(batch.header.headerBytes).prefix(20)))
+                file.moveReaderIndex(forwardBy: batch.header.batchBytes)
+            }
+            return found
+        }
+        #expect(prefixes.allSatisfy { $0.count == 1 } && Set(prefixes).count == 4)
+        let again = try SimulatedLog(log.disk, options: Self.options("two", "one"))
+        for batch in batches { #expect(try again.log.read(from: batch.first, bytesMax: 1) == [batch]) }
+    }
+
+    @Test func format3IsStillRead() throws {
+        let batch = try Self.batch(1)
+        let digest = Digest.sha256(Array("wolfscale log one".utf8))
+        var place = ByteBuffer()
+        place.writeMultipleIntegers(batch.first.rawValue, batch.term.rawValue, endianness: .little)
+        let rows = Array(batch.bytes.readableBytesView.dropFirst(batch.header.headerBytes))
+        let payload =
+            Digest.sha256(digest).prefix(4).reversed() + SealingKey(digest).seal(rows, at: Array(buffer: place))
+        let stored = batch.replacing(payload: ByteBuffer(bytes: payload), encryption: .masterKey).bytes
+        #expect(stored.getInteger(at: 4, as: UInt8.self) == 3)
+        #expect(try LogCipher(active: Self.one).open(Batch(peeking: stored, at: 0)) == batch)
+    }
+
     @Test func membersDoNotSendEncryptedBatches() throws {
-        let cipher = try #require(LogCipher(secrets: ["one"]))
-        var bytes = try cipher.seal(Self.batch(1)).bytes
+        var bytes = try SegmentKey(Self.one).seal(Self.batch(1)).bytes
         #expect(throws: WALError.self) { try Batch(parsing: &bytes, bytesMax: .max) }
     }
 }

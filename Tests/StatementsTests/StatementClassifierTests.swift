@@ -9,6 +9,12 @@ import Testing
         return text.withUTF8 { StatementClassifier.summarize(UnsafeRawBufferPointer($0), dialect: dialect) }
     }
 
+    @Test func theSessionStateOfMariaDB12IsRecognised() {
+        #expect(summary("SET PATH 'lib'").effects.contains([.leaderOnly, .untold]))
+        #expect(summary("DO 1; set session authorization app").effects.contains(.changesAccount))
+        #expect(!summary("SET @a = (SELECT authorization FROM t)").effects.contains(.changesAccount))
+    }
+
     @Test(
         "A read without side effects may be answered by a replica",
         arguments: [

@@ -27,7 +27,7 @@ public enum Lab {
     static let directory = ProcessInfo.processInfo.environment["WOLFSCALE_LAB_DIR"] ?? "/tmp"
 
     /// A `PATH` in which `mariadb-install-db` copies a prepared data directory.
-    static let pathWithTemplates =
+    public static let pathWithTemplates =
         URL(fileURLWithPath: #filePath).deletingLastPathComponent().path + "/bin:"
         + (ProcessInfo.processInfo.environment["PATH"] ?? "/usr/sbin:/usr/bin")
 

@@ -46,6 +46,11 @@ public final class MinIO {
         try? FileManager.default.removeItem(atPath: folder)
     }
 
+    /// Hides an object of ``destination`` behind a delete marker, as Object Lock allows.
+    public func delete(_ name: String) throws {
+        try request(["-X", "DELETE", "http://\(address)/backups/shop/\(name)"])
+    }
+
     private func request(_ arguments: [String]) throws {
         let signed = [
             "--aws-sigv4", "aws:amz:us-east-1:s3", "--user", "\(Self.user):\(Self.secret)", "-H",

@@ -6,7 +6,7 @@ public final class StubHTTPServer: Sendable {
     public let address: String
     private let listener: Int32
 
-    /// - Parameter answer: gets the request's first line and headers, and gives a status and a text.
+    /// - Parameter answer: gets the whole request, and gives a status and a text.
     public init(_ answer: @escaping @Sendable (String) -> (status: Int, text: String)) throws {
         let port = try FreePort.take()
         address = "http://127.0.0.1:\(port)"
@@ -27,7 +27,7 @@ public final class StubHTTPServer: Sendable {
             while case let client = accept(listener, nil, nil), client >= 0 {
                 var request: [UInt8] = []
                 var bytes = [UInt8](repeating: 0, count: 4_096)
-                while !String(decoding: request, as: UTF8.self).contains("\r\n\r\n") {
+                while !Self.isComplete(request) {
                     let count = read(client, &bytes, bytes.count)
                     guard count > 0 else { break }
                     request += bytes.prefix(count)
@@ -39,6 +39,12 @@ public final class StubHTTPServer: Sendable {
                 close(client)
             }
         }
+    }
+
+    private static func isComplete(_ request: [UInt8]) -> Bool {
+        guard let end = request.firstRange(of: Array("\r\n\r\n".utf8))?.upperBound else { return false }
+        let length = String(decoding: request[..<end], as: UTF8.self).firstMatch(of: /Content-Length: (\d+)/)
+        return request.count - end >= length.flatMap { Int($0.1) } ?? 0
     }
 
     deinit { shutdown(listener, Int32(SHUT_RDWR)) }

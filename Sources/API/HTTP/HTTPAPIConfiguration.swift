@@ -1,3 +1,5 @@
+import TLS
+
 /// The HTTP API's settings, from the configuration's section `[api]`.
 public struct HTTPAPIConfiguration: Sendable {
     /// `api.bind_address`, in two parts. Port 0 takes a free one.
@@ -14,7 +16,7 @@ public struct HTTPAPIConfiguration: Sendable {
     /// Those that were made with `wolfscale token create`.
     public var tokens = TokenDirectory()
     /// Nil for plain HTTP.
-    public var security: APISecurity?
+    public var security: ServerCertificate?
     /// Whom this node believes when it passes a request on by `https`.
     public var trust: APITrust?
     /// `api.rate_limit_per_second`, of each token or address; 0 for no limit.

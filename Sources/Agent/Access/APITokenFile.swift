@@ -21,8 +21,8 @@ package struct APITokenFile: Sendable {
 
     /// Empty when there is none.
     package func read(now: Date = Date()) throws(AgentError) -> TokenBook {
-        guard let stamp = FileStamp(path) else { return TokenBook() }
-        guard stamp.bytes ?? 0 <= Self.bytesMax else { throw AgentError("\(path) is larger than any list of tokens") }
+        guard let stamp = FileStatus(path) else { return TokenBook() }
+        guard stamp.bytes <= Self.bytesMax else { throw AgentError("\(path) is larger than any list of tokens") }
         do {
             return try TokenBook(try Data(contentsOf: URL(fileURLWithPath: path)), now: now)
         } catch let error as DecodingError {
@@ -37,7 +37,7 @@ package struct APITokenFile: Sendable {
     /// Reads it, lets `body` change it, and writes it if that changed anything; nobody else does meanwhile.
     package func update<Value>(
         now: Date = Date(), _ body: (inout TokenBook) throws -> Value
-    ) throws -> (value: Value, book: TokenBook, stamp: FileStamp?) {
+    ) throws -> (value: Value, book: TokenBook, stamp: FileStatus?) {
         _ = try CertificateFolder(folder)
         let lock = try takeLock()
         defer { close(lock) }
@@ -70,5 +70,5 @@ package struct APITokenFile: Sendable {
         return descriptor
     }
 
-    var stamp: FileStamp? { FileStamp(path) }
+    var stamp: FileStatus? { FileStatus(path) }
 }

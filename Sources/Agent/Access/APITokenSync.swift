@@ -18,7 +18,7 @@ final class APITokenSync {
     private let logger: Logger
     private(set) var fingerprint: String
     private var payload: ByteBuffer?
-    private var seen: FileStamp?
+    private var seen: FileStatus?
     private var complaint: String?
     private var isBusy = false
     private var schedules: [NodeNumber: TokenSendSchedule] = [:]
@@ -59,11 +59,11 @@ final class APITokenSync {
     /// What was read or made on another thread.
     private struct Known: Sendable {
         var book: TokenBook
-        var stamp: FileStamp?
+        var stamp: FileStatus?
         var fingerprint: String
         var payload: ByteBuffer?
 
-        init(_ book: TokenBook, _ stamp: FileStamp?) throws {
+        init(_ book: TokenBook, _ stamp: FileStatus?) throws {
             self.book = book
             self.stamp = stamp
             fingerprint = book.fingerprint

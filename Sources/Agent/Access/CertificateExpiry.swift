@@ -1,3 +1,4 @@
+import Cryptography
 import Foundation
 import NodeRuntime
 import WANLink
@@ -10,6 +11,7 @@ package enum CertificateExpiry {
     ///
     /// - Parameter failure: Why the agent could not renew its certificate by itself.
     package static func warning(_ material: TLSMaterial, now: Date, failure: AgentError? = nil) -> String? {
+        if let warning = warning(material.intermediates, of: "tls.certificate", now: now) { return warning }
         let own = material.certificate.daysLeft(at: now)
         let authority = material.authorities.map { $0.daysLeft(at: now) }.max() ?? 0
         if authority < warningDays, authority <= own {
@@ -24,6 +26,18 @@ package enum CertificateExpiry {
         return
             "the certificate of this node \(ending(own))\(reason): make a new one with `wolfscale cert issue \(name)` where the "
             + "CA's key is, and put it in the place of the old one"
+    }
+
+    /// For certificates that the agent cannot renew. A short-lived one is reported only in the last quarter of its life.
+    static func warning(_ chain: [Certificate], of setting: String, now: Date) -> String? {
+        for certificate in chain.sorted(by: { $0.notAfter < $1.notAfter }) {
+            let left = certificate.notAfter.timeIntervalSince(now)
+            let life = certificate.notAfter.timeIntervalSince(certificate.notBefore)
+            guard left < min(Double(warningDays) * 86_400, life / 4) else { continue }
+            return "the certificate \"\(certificate.subject)\" of \(setting) \(left < 0 ? "expired" : "expires") at "
+                + "\(certificate.notAfter.formatted(.iso8601)): replace the file; no restart is needed"
+        }
+        return nil
     }
 
     private static func ending(_ days: Int) -> String {

@@ -41,7 +41,17 @@ extension CommandFailure {
 
 /// The hosts that a certificate names, besides the node: for people and other tools; members go by the node's name.
 package enum CertificateHosts {
-    package static func own(_ configuration: Configuration) -> [String] {
+    /// The configured host, and all names of the present certificate: clients may use any of them.
+    package static func own(_ configuration: Configuration, adding added: [String] = []) -> [String] {
+        let text = FileManager.default.contents(atPath: configuration.tlsFiles.certificate) ?? Data()
+        let present = try? CertificateDetails.all(inPEM: String(decoding: text, as: UTF8.self)).first {
+            !$0.isAuthority
+        }
+        var seen: Set<String> = []
+        return ((present?.hosts ?? []) + added + configured(configuration)).filter { seen.insert($0).inserted }
+    }
+
+    private static func configured(_ configuration: Configuration) -> [String] {
         if let advertised = configuration.node.advertiseAddress.flatMap({ PeerAddress($0) }) {
             return [advertised.host]
         }

@@ -45,7 +45,7 @@ package enum TLSLoader {
     }
 
     private static func text(_ path: String, _ key: String) throws(AgentError) -> String {
-        do { return try String(contentsOfFile: path, encoding: .utf8) } catch {
+        do { return String(decoding: try Data(contentsOf: URL(filePath: path)), as: UTF8.self) } catch {
             throw AgentError(
                 "\(key): \(path) cannot be read (\(error.localizedDescription)). `wolfscale cert show` says what is there; "
                     + "the files must belong to the user that runs the agent")

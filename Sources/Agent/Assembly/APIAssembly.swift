@@ -30,9 +30,7 @@ struct APIAssembly {
         }
         settings.passes = node.credentials.passes
         settings.requestsPerSecond = configuration.api.rateLimitPerSecond
-        if let certificates = node.credentials.apiCertificates {
-            (settings.security, settings.trust) = (certificates.security, certificates.trust)
-        }
+        (settings.security, settings.trust) = (node.credentials.tls.certificates[.api], node.credentials.tls.apiTrust)
         settings.data = configuration.apiData
         settings.journal = node.context.journal
         let (writes, queries) = try makePools()

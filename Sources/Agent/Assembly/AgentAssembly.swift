@@ -1,6 +1,5 @@
 import API
 import ClusterCore
-import Cryptography
 import Foundation
 import Keeper
 import Logging
@@ -39,20 +38,24 @@ struct AgentAssembly {
         if case .join(let address, .some(let token)) = mode {
             try await Enrolment(configuration: configuration, logger: logger).run(through: address, token: token)
         }
-        for warning in configuration.warnings { logger.warning("\(warning)") }
+        for warning in configuration.warnings + configuration.notices + configuration.mistakes {
+            logger.warning("\(warning)")
+        }
         await PreviousServer(paths: ServerPaths(dataDirectory: configuration.node.dataDirectory), logger: logger)
             .waitUntilGone()
         try StartChecks(configuration: configuration).run()
         let store = try StateStore.openOrReplace(in: directory, logger: logger)
         let network = try await startNetwork()
+        let tls = try ServiceTLS(configuration)
         let start = try await LogPreparation(
             configuration: configuration, directory: directory, store: store, network: network,
             attached: try databaseAssembly.attachedServer(number: NodeNumber(1)), logger: logger
         ).run(mode)
         let log = try StoredLog.open(directory.wal, options: try configuration.logOptions(), logger: logger)
+        try KeyRing(configuration).saveLegacyKey()
 
         let (failures, failureSink) = AsyncStream.makeStream(of: String.self, bufferingPolicy: .bufferingOldest(1))
-        let node = try await makeNode(start.identity, log, store, network) { failureSink.yield($0) }
+        let node = try await makeNode(start.identity, log, store, network, tls) { failureSink.yield($0) }
         await node.start()
         if start.isCopyQuicker { await node.database?.rebuild.beginWithCopy() }
 
@@ -80,7 +83,7 @@ struct AgentAssembly {
     /// - Parameter failed: Called once, when the log cannot be written any more.
     @NodeLoop
     private func makeNode(
-        _ identity: Identity, _ log: StoredLog, _ store: StateStore, _ network: PeerNetwork,
+        _ identity: Identity, _ log: StoredLog, _ store: StateStore, _ network: PeerNetwork, _ tls: ServiceTLS,
         failed: @escaping @Sendable (String) -> Void
     ) async throws -> Node {
         network.setIdentity(PeerIdentity(clusterID: identity.clusterID, number: identity.number, id: identity.nodeID))
@@ -91,10 +94,10 @@ struct AgentAssembly {
             replica: replica, network: network, threads: threads,
             compressesForLinks: configuration.link.compression == .lz4, logger: logger, failed: failed)
         let relay = Relay(log: consensus.log, threads: threads, logger: logger)
-        let relayServer = try await startServer(of: relay, identity)
+        let relayServer = try await startServer(of: relay, identity, tls)
         let context = NodeContext(
             configuration: configuration, identity: identity, store: store, consensus: consensus, logger: logger)
-        return try Node(context, relay: relay, relayServer: relayServer)
+        return try Node(context, relay: relay, relayServer: relayServer, tls: tls)
     }
 
     private var databaseAssembly: DatabaseAssembly {
@@ -115,7 +118,7 @@ struct AgentAssembly {
 
     /// Lets databases connect to the relay.
     @NodeLoop
-    private func startServer(of relay: Relay, _ identity: Identity) async throws -> BinlogServer {
+    private func startServer(of relay: Relay, _ identity: Identity, _ tls: ServiceTLS) async throws -> BinlogServer {
         guard let bind = PeerAddress(configuration.relay.bindAddress) else {
             throw AgentError("relay.bind_address = \(configuration.relay.bindAddress) is not host:port")
         }
@@ -123,29 +126,11 @@ struct AgentAssembly {
         var settings = BinlogServer.Configuration(
             host: bind.host, port: bind.port, credentials: credentials,
             serverID: 1024 + UInt32(identity.number.rawValue), logger: logger)
-        settings.tls = try relayTLS()
+        settings.tls = tls.certificates[.relay]
         do {
             return try await BinlogServer.start(settings, on: NodeLoop.eventLoop, delegate: relay).get()
         } catch {
             throw AgentError("the relay can't listen on \(bind): \(error); change relay.bind_address")
-        }
-    }
-
-    private func relayTLS() throws -> TLSContext? {
-        let relay = configuration.relay
-        guard relay.tls != .off else { return nil }
-        do {
-            let identity: TLSIdentity
-            if let certificate = relay.tlsCertificate, let key = relay.tlsPrivateKey {
-                identity = try TLSIdentity(certificateFile: certificate, keyFile: key)
-            } else {
-                let own = try CertificateAuthority.selfSigned(name: "wolfscale-relay")
-                identity = try TLSIdentity(chain: Certificate.all(inPEM: own.certificatePEM), keyPEM: own.keyPEM)
-            }
-            return try TLSContext(identity, trusting: .anybody, from: .v12)
-        } catch {
-            throw AgentError(
-                "the relay can't use its certificate: \(error); check relay.tls_certificate and relay.tls_private_key")
         }
     }
 }

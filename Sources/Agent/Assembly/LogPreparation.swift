@@ -37,7 +37,7 @@ struct LogPreparation {
                 metadata: ["moved_to": "\(aside)"])
         }
         if let known = try StoredLog.metadata(in: directory.wal) {
-            try check(known.identity)
+            try configuration.check(known.identity)
             if case .join(let address, _) = mode { try await confirm(known, at: address) }
             logger.notice(
                 "continuing as a member",
@@ -65,19 +65,6 @@ struct LogPreparation {
             logger.notice("converted the data directory of an earlier release, which can no longer use it")
         }
         try store.forgetPreviousLog()
-    }
-
-    private func check(_ identity: Identity) throws(AgentError) {
-        if identity.nodeID != configuration.node.id {
-            throw AgentError(
-                "\(configuration.node.dataDirectory) belongs to the node \(identity.nodeID), but node.id is "
-                    + "\(configuration.node.id); correct node.id, or give this node a data_dir of its own")
-        }
-        if let name = configuration.cluster.name, name != identity.clusterName {
-            throw AgentError(
-                "\(configuration.node.dataDirectory) belongs to the cluster \(identity.clusterName), but cluster.name is "
-                    + "\(name); correct cluster.name, or give this node a data_dir of its own")
-        }
     }
 
     /// Whoever says `join` to a node that has a log may mean another cluster than the log's, or does not know that the node was

@@ -23,7 +23,8 @@ struct ProxyAssembly {
             database: { [weak node] in await node?.bestGaleraNode ?? ownDatabase },
             waitUntilApplied: { [weak node] in await node?.learnAccounts() },
             elsewhere: { [weak node] user in try await node?.context.leadersAccounts(named: user) ?? [] })
-        var settings = try ProxySettings.make(configuration, number: node.context.identity.number.rawValue)
+        var settings = try ProxySettings.make(
+            configuration, tls: node.credentials.tls, number: node.context.identity.number.rawValue)
         settings.journal = node.context.journal
         let proxy = MySQLProxy(
             settings, accounts: accounts,

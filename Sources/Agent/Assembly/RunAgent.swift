@@ -22,7 +22,10 @@ package enum StartMode: Sendable, Equatable {
 }
 
 /// Runs the agent until it is told to stop, or can't go on.
-package func runAgent(configuration: Configuration, mode: StartMode) async throws {
+///
+/// - Parameter stopsOnHangup: For an agent that belongs to a terminal. Others reload on SIGHUP.
+package func runAgent(configuration: Configuration, mode: StartMode, stopsOnHangup: Bool = false) async throws {
+    if !stopsOnHangup { Hangup.trap() }
     AllocatorTuning.apply()
     ProcessMetrics.begin()
     let logger = Logger(label: "wolfscale")
@@ -38,7 +41,7 @@ package func runAgent(configuration: Configuration, mode: StartMode) async throw
     let group = ServiceGroup(
         configuration: .init(
             services: services,
-            gracefulShutdownSignals: [.sigterm, .sigint], logger: logger))
+            gracefulShutdownSignals: [.sigterm, .sigint] + (stopsOnHangup ? [.sighup] : []), logger: logger))
     try await group.run()
 }
 

@@ -3,6 +3,7 @@ import Keeper
 import MariaDBClient
 import NodeRuntime
 import Probes
+import ReplicatedLog
 import WANLink
 
 /// What can be found wrong before anything is started, so that nothing half-started has to be undone.
@@ -10,6 +11,10 @@ struct StartChecks {
     let configuration: Configuration
 
     func run() throws {
+        // A member that has run with such a file must still start.
+        if !configuration.hasLog, let mistake = configuration.mistakes.first { throw AgentError(mistake) }
+        // Opening the log checks its newest segment.
+        try KeyRing(configuration).checkLog(.firstTransactions)
         try checkPorts()
         try checkAttachedServer()
     }
@@ -33,8 +38,8 @@ struct StartChecks {
         guard database.managed, configuration.node.role.hasDatabase,
             !ServerProcess.isRunning(pidFile: paths.pidFile, marker: paths.marker)
         else { return }
-        let address = PeerAddress(host: database.host, port: database.port)
-        if case .taken(let reason) = PortProbe.tryBinding(address) {
+        for address in configuration.databaseAddresses {
+            guard case .taken(let reason) = PortProbe.tryBinding(address) else { continue }
             throw AgentError(
                 "MariaDB can't listen on \(address): \(reason); stop what uses it, or correct database.host and database.port"
             )
@@ -52,6 +57,22 @@ struct StartChecks {
             if let complaint = AttachedServerCheck.complaint(found, at: "\(administration.address)") {
                 throw AgentError(complaint)
             }
+        }
+    }
+}
+
+extension Configuration {
+    /// Throws if the data directory belongs to another node or cluster.
+    package func check(_ identity: Identity) throws(AgentError) {
+        if identity.nodeID != node.id {
+            throw AgentError(
+                "\(node.dataDirectory) belongs to the node \(identity.nodeID), but node.id is "
+                    + "\(node.id); correct node.id, or give this node a data_dir of its own")
+        }
+        if let name = cluster.name, name != identity.clusterName {
+            throw AgentError(
+                "\(node.dataDirectory) belongs to the cluster \(identity.clusterName), but cluster.name is "
+                    + "\(name); correct cluster.name, or give this node a data_dir of its own")
         }
     }
 }

@@ -193,8 +193,8 @@ extension Node {
     }
 
     private var tlsMetrics: [MetricFamily] {
-        guard let material = credentials.certificates?.material else { return [] }
-        return [
+        guard let material = credentials.certificates?.material else { return credentials.tls.metrics }
+        return credentials.tls.metrics + [
             .gauge(
                 "wolfscale_tls_certificate_end_seconds", "When this node's certificate ends, since 1970.",
                 material.certificate.notAfter.timeIntervalSince1970),

@@ -77,7 +77,7 @@ extension Node {
             warnings.append(
                 "a cluster of two has no automatic failover: both must run; add a third voter or a witness")
         }
-        warnings += credentials.certificates?.warnings ?? []
+        warnings += credentials.warnings
         // Of a full disk, the warning below says more.
         if flow.obstacle == nil, let condition { warnings.append(condition.sentence) }
         if context.pause.isOn {
@@ -88,6 +88,7 @@ extension Node {
             warnings.append("\(one.node) has other rows in \(one.table) than the leader; see `wolfscale verify`")
         }
         if let failure = rota.status?.failure { warnings.append("the last backup failed: \(failure)") }
+        warnings += rota.status?.warnings ?? []
         if let failure = rota.status?.proofFailure {
             warnings.append("a backup could not be restored for a trial: \(failure)")
         }

@@ -41,7 +41,7 @@ final class Node: NodePart {
     var problemSince: (reason: String, since: Date)?
     private var periodicTasks: RepeatedTask?
 
-    init(_ context: NodeContext, relay: Relay, relayServer: BinlogServer) throws {
+    init(_ context: NodeContext, relay: Relay, relayServer: BinlogServer, tls: ServiceTLS) throws {
         let (configuration, consensus, logger) = (context.configuration, context.consensus, context.logger)
         self.context = context
         self.relay = relay
@@ -53,7 +53,7 @@ final class Node: NodePart {
         retention = Retention(
             log: consensus.log, threads: consensus.threads, retentionHours: configuration.wal.retentionHours,
             maxSizeMB: configuration.wal.maxSizeMB, logger: logger)
-        credentials = try NodeCredentials(context)
+        credentials = try NodeCredentials(context, tls: tls)
         address = OwnAddress(context)
         story = StoryTeller(context)
         permits = RebuildPermits(context)
@@ -88,7 +88,7 @@ final class Node: NodePart {
             }
             try result.get()
         }
-        credentials.start()
+        credentials.start(backups: database?.backups)
         context.network.setDelegate(self)
         context.listeningSince = .now
         consensus.start(observer: self, tickEvery: configuration.raftTickInterval)
@@ -114,6 +114,7 @@ final class Node: NodePart {
         served.runPeriodicTasks()
         orphanService.runPeriodicTasks()
         rota.runPeriodicTasks()
+        permits.resendRequests()
         context.sendReport()
         context.onChange?()
         consensus.replica.markCommitted()

@@ -1,3 +1,4 @@
+import Cryptography
 import Foundation
 import MariaDBClient
 import NodeRuntime
@@ -51,6 +52,21 @@ final class ProxyAccounts: ProxyAccountSource {
             rows = try await elsewhere(user)
         }
         return rows.compactMap { ProxyAccount(host: $0.host, user: $0.user, privileges: $0.privileges) }
+    }
+
+    /// The account with which this type logs in, for a caller that cannot read `mysql.global_priv`.
+    func ownAccount(password: String?) async throws -> [ProxyAccount] {
+        guard let runner = await runner, let name = try await runner.query("SELECT CURRENT_USER()").scalar,
+            let separator = name.lastIndex(of: "@")
+        else { return [] }
+        let needsTLS = try await runner.query("SHOW GRANTS").rows.contains { $0[0]?.contains(" REQUIRE ") == true }
+        let secret = Array((password ?? "").utf8)
+        return [
+            ProxyAccount(
+                host: String(name[separator...].dropFirst()), user: String(name[..<separator]),
+                methods: [secret.isEmpty ? .empty : .native(Digest.sha1(Digest.sha1(secret)))],
+                transport: needsTLS ? .encrypted : .any)
+        ]
     }
 
     func catchUp() async { await waitUntilApplied() }

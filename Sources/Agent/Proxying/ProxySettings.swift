@@ -6,7 +6,7 @@ import WANLink
 
 /// The proxy's settings out of the configuration's.
 enum ProxySettings {
-    static func make(_ configuration: Configuration, number: UInt16) throws -> ProxyConfiguration {
+    static func make(_ configuration: Configuration, tls: ServiceTLS, number: UInt16) throws -> ProxyConfiguration {
         let proxy = configuration.proxy
         guard let bind = PeerAddress(proxy.bindAddress) else {
             throw AgentError("proxy.bind_address = \(proxy.bindAddress) is not host:port")
@@ -25,19 +25,8 @@ enum ProxySettings {
         settings.databasesTakeHeaders = configuration.database.managed && configuration.replication.mode == .quorum
         settings.requiresBinlog = configuration.replication.mode == .quorum
         settings.allowsStaleReads = proxy.staleReads == .allow
-        if let certificate = proxy.tlsCertificate, let key = proxy.tlsPrivateKey {
-            try settings.useTLS(certificate: certificate, privateKey: key)
-        } else {
-            // MariaDB's clients of 11.4 and later refuse a server without TLS.
-            let own = try CertificateAuthority.selfSigned(name: "wolfscale-proxy")
-            try settings.useTLS(certificatePEM: own.certificatePEM, privateKeyPEM: own.keyPEM)
-        }
-        settings.requiresTLS = proxy.tlsRequired
-        settings.databaseTLS = try databaseTLS(proxy)
-        if configuration.replication.mode == .async, proxy.databaseTLS != .off {
-            // A bridge's tunnel ends at the other agent, which chooses the Galera node. So no host name can be checked.
-            settings.tunnelledDatabaseTLS = try DatabaseTLS(proxy.databaseTLSCA.map { .authority($0) } ?? .anybody)
-        }
+        (settings.tls, settings.requiresTLS) = (tls.certificates[.proxy], proxy.tlsRequired)
+        (settings.databaseTLS, settings.tunnelledDatabaseTLS) = (tls.databases, tls.tunnelledDatabases)
         return settings
     }
 
@@ -45,13 +34,5 @@ enum ProxySettings {
     private static func resolvesLoopback(_ database: Configuration.Database) -> Bool {
         let skips = ServerOptions.value(of: "skip_name_resolve", in: database.serverOptions) ?? "ON"
         return !database.managed || ["OFF", "0", "FALSE"].contains(skips.uppercased())
-    }
-
-    private static func databaseTLS(_ proxy: Configuration.Proxy) throws -> DatabaseTLS? {
-        switch proxy.databaseTLS {
-        case .off: nil
-        case .required: try DatabaseTLS(proxy.databaseTLSCA.map { .authority($0) } ?? .anybody)
-        case .verify: try DatabaseTLS(.name(authority: proxy.databaseTLSCA))
-        }
     }
 }

@@ -27,6 +27,7 @@ final class ServedDatabase: Served, Leadable, NodePart {
     let verification: Verification
     let importing: Import
     let installed = InstalledServer()
+    private let logRotation: ServerLogRotation
     let leadership: Leadership
     let relay: Relay
     let story: StoryTeller
@@ -56,6 +57,8 @@ final class ServedDatabase: Served, Leadable, NodePart {
         disk = driver.server.dataDirectory.map { [context] in
             DiskWatch(directory: $0, limit: context.configuration.stallLimit, logger: context.logger)
         }
+        logRotation = ServerLogRotation(
+            driver.server, maxSizeMB: context.configuration.database.logMaxSizeMB, logger: context.logger)
         earlyStart = EarlyStart(driver)
         rebuild = Rebuild(context, driver)
         copies = CopyServer(context, driver)
@@ -75,6 +78,7 @@ final class ServedDatabase: Served, Leadable, NodePart {
         driver.channelMark = driver.records.channelMark
         driver.begin()
         backups?.start()
+        logRotation.start()
     }
 
     func runPeriodicTasks() {
@@ -105,6 +109,7 @@ final class ServedDatabase: Served, Leadable, NodePart {
             earlyStart.stop()
             disk?.stop()
             installed.stop()
+            logRotation.stop()
             copies.cancel("the donor is stopping")
             backups?.stop()
             verification.stop()
@@ -170,6 +175,7 @@ final class ServedDatabase: Served, Leadable, NodePart {
     func fill(_ report: inout PeerReport) {
         report.sql = configuration.advertisedSQL
         (report.stoppedAt, report.rebuild, report.copiedAt) = (driver.differsAt, rebuild.progress, rebuild.copiedAt)
+        report.rebuildRequest = rebuild.lastRequestID
         report.doubt = driver.doubt
         report.trustedAt = driver.records.trustedAt.flatMap { $0 <= consensus.raft.committed ? $0 : nil }
         let damaged = driver.damages.all.map(\.object)

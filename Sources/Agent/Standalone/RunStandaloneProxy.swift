@@ -10,11 +10,17 @@ import UnixSignals
 
 /// Runs a proxy without a database of its own until it is told to stop.
 package func runStandaloneProxy(configuration: Configuration) async throws {
+    Hangup.trap()
     AllocatorTuning.apply()
     ProcessMetrics.begin()
     let logger = Logger(label: "wolfscale")
+    for notice in configuration.notices { logger.warning("\(notice)") }
+    let tls = try ServiceTLS(configuration)
+    let reloader = await FileReloader(logger: logger)
+    await tls.register(with: reloader)
+    await reloader.start()
     // Members have the numbers from 1; a number shows in connection ids only.
-    var settings = try ProxySettings.make(configuration, number: UInt16.random(in: 512...1_023))
+    var settings = try ProxySettings.make(configuration, tls: tls, number: UInt16.random(in: 512...1_023))
     settings.resolvesLoopback = false
     let accounts = StandaloneAccounts(
         user: configuration.database.user, password: try configuration.databasePassword(),
@@ -31,7 +37,7 @@ package func runStandaloneProxy(configuration: Configuration) async throws {
     let usesTLS = configuration.api.tls || configuration.api.tlsCA != nil
     let poller = ClusterPoller(
         members: configuration.proxy.members.map { usesTLS ? APIAddress.url($0, tls: true) : $0 },
-        token: try configuration.apiToken(), trust: try APITrust(configuration.api.tlsCA.map { .file($0) } ?? .system),
+        token: try configuration.apiToken(), trust: tls.apiTrust,
         rules: RouteTable.Rules(
             stalenessMax: bound > 0 ? .seconds(bound) : nil,
             nearestWindow: .milliseconds(configuration.proxy.nearestWindowMs),
@@ -55,7 +61,8 @@ package func runStandaloneProxy(configuration: Configuration) async throws {
     ]
     if let bind = configuration.standaloneAPI {
         let api = StandaloneAPI(
-            try configuration.standaloneAPISettings(bind), proxy: StandaloneInformation(proxy: proxy, poller: poller),
+            try configuration.standaloneAPISettings(bind, tls: tls),
+            proxy: StandaloneInformation(proxy: proxy, poller: poller, tls: tls),
             group: MultiThreadedEventLoopGroup.singleton, logger: logger
         ) { _ in readiness.reached(.api) }
         services.append(.init(service: api, failureTerminationBehavior: .gracefullyShutdownGroup))
@@ -64,4 +71,5 @@ package func runStandaloneProxy(configuration: Configuration) async throws {
         configuration: .init(
             services: services, gracefulShutdownSignals: [.sigterm, .sigint], logger: logger))
     try await group.run()
+    await reloader.stop()
 }

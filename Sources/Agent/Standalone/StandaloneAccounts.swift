@@ -43,8 +43,18 @@ final class StandaloneAccounts: ProxyAccountSource {
         guard let accounts = current.withLock({ $0?.accounts }) else {
             throw AgentError("no member of the cluster has answered yet")
         }
-        return try await accounts.accounts(named: user)
+        do { return try await accounts.accounts(named: user) } catch let error as SQLError
+            where error.errno == Self.tableAccessDenied
+        {
+            // The account of a node's file may not read the others, but the proxy knows its password.
+            if user == self.user { return try await accounts.ownAccount(password: password) }
+            throw AgentError(
+                "only \(self.user) can log in through this proxy. For other accounts, set database.user to one that has SELECT on "
+                    + "mysql.global_priv")
+        }
     }
+
+    private static let tableAccessDenied: UInt32 = 1142
 
     func catchUp() async { await current.withLock { $0?.accounts }?.catchUp() }
 

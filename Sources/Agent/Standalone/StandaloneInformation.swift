@@ -9,6 +9,7 @@ import WANLink
 struct StandaloneInformation: ProxyInformation {
     let proxy: MySQLProxy
     let poller: ClusterPoller
+    let tls: ServiceTLS
 
     func health() async -> Health {
         let view = proxy.view
@@ -34,19 +35,17 @@ struct StandaloneInformation: ProxyInformation {
             .each(
                 .gauge, "wolfscale_proxy_member_answers", "1 for members whose API answers.", poller.members
             ) { (["api": $0.api], $0.answers ? 1 : 0) },
-        ] + (await proxy.metrics) + ProcessMetrics.families()
+        ] + (await proxy.metrics) + tls.metrics + ProcessMetrics.families()
     }
 }
 
 extension Configuration {
-    func standaloneAPISettings(_ bind: PeerAddress) throws -> HTTPAPIConfiguration {
+    func standaloneAPISettings(_ bind: PeerAddress, tls: ServiceTLS) throws -> HTTPAPIConfiguration {
         // Whoever knows the token by which it asks the members may ask it, too.
         var settings = HTTPAPIConfiguration(
             host: bind.host == "*" ? "0.0.0.0" : bind.host, port: bind.port,
             token: try apiToken().map { APIToken($0) })
-        if let certificate = api.tlsCertificate, let key = api.tlsPrivateKey {
-            settings.security = try APISecurity(certificate: certificate, privateKey: key)
-        }
+        settings.security = tls.certificates[.api]
         return settings
     }
 }

@@ -24,12 +24,24 @@ package struct RestorePoint {
 
     /// Finds the newest copy that holds nothing beyond the target, and the target's place in the log.
     package static func find(_ target: RestoreTarget, in catalog: BackupCatalog) throws -> RestorePoint {
-        let intervals = try RestorableInterval.all(in: catalog)
+        let inventory = try catalog.inventory()
+        let intervals = try RestorableInterval.all(inventory, in: catalog)
         guard let newest = intervals.last, let copy = newest.chain.copies.last else {
-            throw CommandFailure("there is no complete backup at this destination")
+            let reason = inventory.unusable.max { $0.key < $1.key }.map { " (\($0.key): \($0.value))" } ?? ""
+            throw CommandFailure("there is no complete backup at this destination\(reason)\(catalog.recoveryHint)")
         }
         switch target {
-        case .latest: return try point(after: copy, newest.chain, catalog) { _ in true }
+        case .latestAvailable: return try point(after: copy, newest.chain, catalog) { _ in true }
+        case .latest:
+            let point = try point(after: copy, newest.chain, catalog) { _ in true }
+            // Throws if the inventory skipped it as unreadable.
+            if inventory.storedEnd == nil { _ = try catalog.storedEnd() }
+            guard let stored = inventory.newestEntry, stored > (copy.era, point.end) else { return point }
+            throw Missing(
+                description:
+                    "a part of the stored log is missing: it reached entry \(stored.lsn), but can be restored only to entry "
+                    + "\(point.end), of \(Moment.show(newest.until)). To restore without the later transactions, add "
+                    + "--allow-incomplete\(catalog.recoveryHint)")
         case .time(let time):
             guard let interval = intervals.last(where: { $0.contains(time) }),
                 let copy = interval.chain.copies.last(where: { $0.sinceTime <= time })
@@ -118,12 +130,20 @@ package struct RestorePoint {
 }
 
 extension BackupCatalog {
+    /// Follows a message about missing objects.
+    package var recoveryHint: String {
+        store.store is S3Store ? ". In a versioned bucket, --include-deleted also finds objects that were deleted" : ""
+    }
+
     /// The batches of a piece of the log, verified.
     func batches(_ piece: LogPiece) throws -> [Batch] {
         var bytes = ByteBuffer(bytes: try get(piece))
         var batches: [Batch] = []
         while bytes.readableBytes > 0 {
             batches.append(try Batch(parsing: &bytes, bytesMax: ReplicatedLog.batchBytesMax))
+        }
+        guard batches.last?.last == piece.last else {
+            throw BackupError("\(piece.name) is damaged: it lacks its last entries", isUnreadable: true)
         }
         return batches
     }
@@ -142,18 +162,15 @@ package struct RestorableInterval: Sendable {
     func contains(_ time: Date) -> Bool { since <= time && time <= until }
 
     /// As what is in the destination shows it; the oldest first.
-    package static func all(in catalog: BackupCatalog) throws -> [RestorableInterval] {
-        let chains = BackupChain.find(try catalog.copies(), try catalog.log())
-        guard !chains.isEmpty else { return [] }
-        let stored = try catalog.storedEnd()
-        return try chains.map { chain in
+    package static func all(_ inventory: BackupInventory, in catalog: BackupCatalog) throws -> [RestorableInterval] {
+        try inventory.chains.map { chain in
             var until = chain.copies[0].sinceTime
             if let piece = chain.pieces.last(where: { $0.last == chain.end }),
-                let last = try catalog.batches(piece).last?.time
+                let last = try ifReadable({ try catalog.batches(piece).last?.time })
             {
                 until = max(until, last)
             }
-            if let stored, stored.era == chain.copies[0].era, stored.lsn <= chain.end {
+            if let stored = inventory.storedEnd, stored.era == chain.copies[0].era, stored.lsn <= chain.end {
                 until = max(until, stored.time)
             }
             return RestorableInterval(

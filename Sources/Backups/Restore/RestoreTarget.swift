@@ -4,7 +4,10 @@ import NodeRuntime
 
 /// Up to where a backup is restored.
 package enum RestoreTarget: Sendable, Equatable {
+    /// The end of the stored log. It is an error if a part of the log is missing.
     case latest
+    /// The last entry that can be restored, even if later ones were stored once.
+    case latestAvailable
     /// Everything that was written by then, by the leader's clock.
     case time(Date)
     /// This transaction is the last one.
@@ -25,11 +28,13 @@ package enum RestoreTarget: Sendable, Equatable {
 /// A moment as people write it.
 package enum Moment {
     /// - Parameter text: `14:05` today, `2026-12-17 14:05` by this host's clock, or `2026-12-17T14:05:00Z`. Seconds may be left out.
-    static func read(_ text: String, now: Date = Date(), zone: TimeZone = .current) throws(CommandFailure) -> Date {
+    package static func read(_ text: String, option: String = "--to", now: Date = Date(), zone: TimeZone = .current)
+        throws(CommandFailure) -> Date
+    {
         if let time = Date(iso8601: text) { return time }
         guard let match = text.wholeMatch(of: /(?:(\d{4})-(\d\d)-(\d\d)[ T])?(\d\d?):(\d\d)(?::(\d\d))?/) else {
             throw CommandFailure(
-                "--to takes a time like 14:05, \"2026-12-17 14:05\" or 2026-12-17T14:05:00Z, not \(text)")
+                "\(option) takes a time like 14:05, \"2026-12-17 14:05\" or 2026-12-17T14:05:00Z, not \(text)")
         }
         var calendar = Calendar(identifier: .gregorian)
         calendar.timeZone = zone

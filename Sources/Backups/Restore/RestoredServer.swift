@@ -33,7 +33,7 @@ package struct RestoredServer {
             try check()
             do throws(SQLError) {
                 let session = try SQLSession(try loginOrFailure())
-                let row = try session.query("SELECT @@read_only, @@gtid_slave_pos").rows.first ?? []
+                let row = try session.query("SELECT \(SQLSession.isReadOnly), @@gtid_slave_pos").rows.first ?? []
                 if row.first == "0" { return session }
                 session.close()
                 if let position = row.last ?? nil, !position.isEmpty, ContinuousClock.now - said > .seconds(5) {

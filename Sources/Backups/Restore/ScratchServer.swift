@@ -34,19 +34,37 @@ package final class ScratchServer: Sendable {
     }
 
     /// - Parameter folder: Of all scratch servers of one kind. Removes what killed commands have left there.
-    package convenience init(in folder: String) {
+    package convenience init(in folder: String) throws(CommandFailure) {
         // The agent there may have another working directory.
         let folder = URL(fileURLWithPath: folder).standardizedFileURL.path
+        if !FileManager.default.fileExists(atPath: folder) {
+            try DurableFile.makeDirectory(folder)
+            // The agent's own trials use the folder too.
+            DurableFile.giveToOwnerOfFolder(folder)
+        }
         Self.removeLeftovers(in: folder)
-        self.init(folder: "\(folder)/\(getpid())")
+        let own = "\(folder)/\(getpid())"
+        guard !FileManager.default.fileExists(atPath: own) else {
+            throw CommandFailure("\(own) exists; move it away, or name another folder")
+        }
+        try DurableFile.makeDirectory(own)
+        try DurableFile.write("", to: own + Self.marker)
+        self.init(folder: own)
     }
+
+    /// Only folders with this file are ever removed as leftovers.
+    private static let marker = "/.wolfscale-scratch"
 
     package func whenInterrupted(_ body: @escaping @Sendable () -> Void) { cleanUp.withLock { $0 = body } }
 
     private static func removeLeftovers(in folder: String) {
         for name in FileManager.default.subpathsOfFolder(folder) {
-            guard let command = pid_t(name), kill(command, 0) != 0, errno == ESRCH else { continue }
+            guard let command = pid_t(name), command == getpid() || (kill(command, 0) != 0 && errno == ESRCH) else {
+                continue
+            }
             let old = folder + "/" + name
+            // The administrator may have named a folder that holds other things, such as `2026`.
+            guard FileManager.default.fileExists(atPath: old + Self.marker) else { continue }
             let agent = ServerProcess.adopt(pidFile: old + "/agent.pid", marker: old + "/wolfscale.toml")
             let database = ServerProcess.adopt(
                 pidFile: ServerPaths(dataDirectory: old).pidFile, marker: ServerPaths(dataDirectory: old).marker)

@@ -1,7 +1,7 @@
 import ClusterCore
 import Foundation
 
-/// Up to when the log was complete when it was last looked at: while nobody writes, the log itself does not say.
+/// How far the log is stored. It reveals missing pieces at the end, and extends the restorable time while nobody writes.
 struct StoredLogEnd: Codable, Sendable, Equatable {
     var era: UInt64
     var lsn: LSN
@@ -18,7 +18,7 @@ struct StoredLogEnd: Codable, Sendable, Equatable {
 package struct BackupChain: Sendable, Equatable {
     /// The oldest first; never empty.
     package var copies: [BackupRecord]
-    /// The log after the first copy, in order.
+    /// The log after the first copy. Each piece ends later than the one before it.
     var pieces: [LogPiece]
     var end: LSN
 
@@ -32,7 +32,12 @@ package struct BackupChain: Sendable, Equatable {
             if let last = chains.last, last.end == end, last.copies[0].era == copy.era {
                 chains[chains.count - 1].copies.append(copy)
             } else {
-                chains.append(BackupChain(copies: [copy], pieces: own.filter { $0.first <= end }.sorted(), end: end))
+                var pieces: [LogPiece] = []
+                // Two members may have stored the same entries, in pieces of different lengths.
+                for piece in own.sorted() where piece.first <= end && piece.last > pieces.last?.last ?? .zero {
+                    pieces.append(piece)
+                }
+                chains.append(BackupChain(copies: [copy], pieces: pieces, end: end))
             }
         }
         return chains

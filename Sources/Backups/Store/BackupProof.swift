@@ -15,7 +15,7 @@ struct BackupProof: Codable, Sendable, Equatable {
 }
 
 extension BackupCatalog {
-    private static let proofName = "proof"
+    static let proofName = "proof"
 
     func put(_ proof: BackupProof) throws { try store.put(Self.proofName, Array(JSONEncoder().encode(proof))) }
 

@@ -1,9 +1,13 @@
+import Cryptography
+
 /// Where backups are kept: named objects, each written as a whole. Calls wait for the disk or the network.
 protocol BackupStore: Sendable {
     /// Durable on return. Replaces an object of that name.
     func put(_ name: String, _ bytes: [UInt8]) throws
     func get(_ name: String) throws -> [UInt8]
-    /// The names that begin with `prefix`, in order.
+    /// At least that much of the beginning of an object, if it is so long.
+    func get(_ name: String, firstBytes: Int) throws -> [UInt8]
+    /// The names that begin with `prefix`, in order. An incomplete listing is an error, never a short result.
     func list(_ prefix: String) throws -> [String]
     func has(_ name: String) throws -> Bool
     /// An object that is not there counts as deleted.
@@ -13,12 +17,25 @@ protocol BackupStore: Sendable {
 }
 
 extension BackupStore {
+    func get(_ name: String, firstBytes: Int) throws -> [UInt8] { try get(name) }
     func has(_ name: String) throws -> Bool { try list(name).contains(name) }
     func removeUnfinished() throws {}
 }
 
 /// Why a backup or a restore failed, in a sentence that says what to do.
-struct BackupError: Error, CustomStringConvertible, Equatable {
-    var description: String
-    init(_ description: String) { self.description = description }
+package struct BackupError: Error, CustomStringConvertible, Equatable {
+    package var description: String
+    /// Whether an object was fetched, but is damaged or needs a missing key. Trying again does not help.
+    package var isUnreadable: Bool
+    var missingKey: KeyID?
+
+    init(_ description: String, isUnreadable: Bool = false) {
+        self.description = description
+        self.isUnreadable = isUnreadable
+    }
+}
+
+/// Nil if `read` finds an object that is damaged or needs a missing key. Other failures are thrown.
+func ifReadable<Value>(_ read: () throws -> Value?) throws -> Value? {
+    do { return try read() } catch let error as BackupError where error.isUnreadable { return nil }
 }

@@ -17,6 +17,7 @@ final class BucketKeys: Sendable {
 
     private let environment: [String: String]
     private let path: String
+    private let region: String
     private let lent = Mutex<(key: BucketKey, ends: Date)?>(nil)
 
     /// How long before its end a lent key is replaced.
@@ -24,7 +25,9 @@ final class BucketKeys: Sendable {
 
     /// - Parameter file: is read when the environment names no other one.
     /// - Throws: if no key can be found. Only keys that are at hand are tried, not programs and roles.
-    init(_ environment: [String: String], file: String = defaultFile) throws(BackupError) {
+    init(_ environment: [String: String], file: String = defaultFile, region: String = "us-east-1") throws(BackupError)
+    {
+        self.region = region
         self.environment = environment
         path = environment["AWS_SHARED_CREDENTIALS_FILE"] ?? file
         _ = try source()
@@ -54,10 +57,12 @@ final class BucketKeys: Sendable {
         /// The role of a virtual machine.
         case machine
         case container(String)
+        case webIdentity(WebIdentity)
 
         func lend(_ environment: [String: String]) throws(BackupError) -> (key: BucketKey, ends: Date) {
             switch self {
             case .fixed(let key): return (key, .distantFuture)
+            case .webIdentity(let identity): return try identity.assumeRole(environment)
             case .program(let command):
                 let output: String
                 do { output = try ChildProcess.shell(command, key: "credential_process") } catch {
@@ -104,6 +109,7 @@ final class BucketKeys: Sendable {
         }
         let text: String
         do { text = try String(contentsOfFile: path, encoding: .utf8) } catch {
+            if let identity = try webIdentity({ environment["AWS_" + $0.uppercased()] }) { return identity }
             throw BackupError(
                 "the bucket needs credentials: write aws_access_key_id and aws_secret_access_key to \(path), readable for the agent's user (\(error.localizedDescription))"
             )
@@ -114,15 +120,25 @@ final class BucketKeys: Sendable {
             return .fixed(BucketKey(id: id, secret: secret, token: values["aws_session_token"]))
         }
         if let command = values["credential_process"] { return .program(command) }
+        if let identity = try webIdentity({ values[$0] }) { return identity }
         switch values["credential_source"] {
         case "Ec2InstanceMetadata": return .machine
         case let other?:
             throw BackupError("\(path): credential_source = \(other) is unknown; write Ec2InstanceMetadata")
         case nil:
             throw BackupError(
-                "\(path) has no aws_access_key_id and aws_secret_access_key in its section [\(profile)], and neither credential_process nor credential_source"
+                "\(path) has no aws_access_key_id and aws_secret_access_key in its section [\(profile)], and no credential_process, credential_source or web_identity_token_file"
             )
         }
+    }
+
+    private func webIdentity(_ setting: (String) -> String?) throws(BackupError) -> Source? {
+        guard let file = setting("web_identity_token_file") else { return nil }
+        guard let role = setting("role_arn") else {
+            throw BackupError("a web identity token needs a role: set AWS_ROLE_ARN, or role_arn in \(path)")
+        }
+        return .webIdentity(
+            WebIdentity(tokenFile: file, role: role, sessionName: setting("role_session_name"), region: region))
     }
 
     /// Lines before the first section belong to `default`.

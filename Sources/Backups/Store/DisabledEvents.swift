@@ -27,7 +27,7 @@ struct DisabledEvents: Codable, Equatable {
 }
 
 extension BackupCatalog {
-    private static let eventsName = "events"
+    static let eventsName = "events"
 
     func disabledEvents() throws -> DisabledEvents {
         guard try store.has(Self.eventsName) else { return DisabledEvents() }
@@ -35,9 +35,8 @@ extension BackupCatalog {
     }
 
     func note(_ change: DisabledEvents.Change) throws {
-        var events: DisabledEvents
         // One that is damaged, or has a former key, must not stop the backups.
-        do { events = try disabledEvents() } catch { events = DisabledEvents() }
+        var events = try ifReadable(disabledEvents) ?? DisabledEvents()
         events.note(change)
         // Also without a change: the key may be a new one.
         try store.put(Self.eventsName, Array(JSONEncoder().encode(events)))

@@ -40,26 +40,55 @@ struct FolderStore: BackupStore {
         }
     }
 
+    func get(_ name: String, firstBytes: Int) throws -> [UInt8] {
+        guard let file = FileHandle(forReadingAtPath: folder + "/" + name) else { throw failure("read", name) }
+        defer { try? file.close() }
+        return Array(try file.read(upToCount: firstBytes) ?? Data())
+    }
+
     func list(_ prefix: String) throws -> [String] {
         try requireFolder()
         // Only the folder that the prefix names is looked through.
         let start = prefix.lastIndex(of: "/").map { String(prefix[...$0]) } ?? ""
-        guard FileManager.default.fileExists(atPath: folder + "/" + start) else { return [] }
-        do {
-            return try FileManager.default.subpathsOfDirectory(atPath: folder + "/" + start).map { start + $0 }
-                .filter { name in
-                    var isFolder = ObjCBool(false)
-                    return name.hasPrefix(prefix) && !name.hasSuffix(".new")
-                        && FileManager.default.fileExists(atPath: folder + "/" + name, isDirectory: &isFolder)
-                        && !isFolder.boolValue
-                }.sorted()
-        } catch { throw BackupError("cannot list \(folder): \(Self.reason(error))") }
+        return try files(below: start).filter { $0.hasPrefix(prefix) && !$0.hasSuffix(".new") }.sorted()
     }
 
-    /// A list would look through the whole folder.
+    /// `FileManager` skips what it cannot read, which would look like missing backups.
+    private func files(below directory: String) throws(BackupError) -> [String] {
+        guard let stream = opendir(folder + "/" + directory) else {
+            guard errno == ENOENT else { throw failure("list", directory) }
+            return []
+        }
+        defer { closedir(stream) }
+        var names: [String] = []
+        while true {
+            errno = 0
+            guard let entry = readdir(stream) else {
+                guard errno == 0 else { throw failure("list", directory) }
+                return names
+            }
+            let name = withUnsafeBytes(of: &entry.pointee.d_name) {
+                String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self)
+            }
+            guard !name.hasPrefix("."), let kind = try kind(of: directory + name) else { continue }
+            names += kind == S_IFDIR ? try files(below: directory + name + "/") : [directory + name]
+        }
+    }
+
     func has(_ name: String) throws -> Bool {
         try requireFolder()
-        return FileManager.default.fileExists(atPath: folder + "/" + name)
+        return try kind(of: name) != nil
+    }
+
+    /// The file type; nil only if the file certainly does not exist.
+    private func kind(of name: String) throws(BackupError) -> mode_t? {
+        if let status = FileStatus(folder + "/" + name) { return status.type }
+        guard errno == ENOENT else { throw failure("read", name) }
+        return nil
+    }
+
+    private func failure(_ verb: String, _ name: String, _ code: CInt = errno) -> BackupError {
+        BackupError("cannot \(verb) \(folder)/\(name): \(String(cString: strerror(code)))")
     }
 
     func delete(_ name: String) throws {

@@ -1,4 +1,5 @@
 import CCurl
+import Foundation
 
 /// One request with libcurl. Blocks until its answer is there.
 struct HTTPCall {
@@ -6,7 +7,6 @@ struct HTTPCall {
     let url: String
     let body: [UInt8]?
     var headers: [String: String] = [:]
-    var options: [(option: CURLoption, value: String)] = []
     var connectSeconds = 10
 
     /// A request that stalls for so long is given up.
@@ -24,7 +24,23 @@ struct HTTPCall {
         var failure: String?
 
         var isGood: Bool { (200..<300).contains(status) }
+        /// The beginning of the body, enough for any error.
+        var text: String { String(decoding: body.prefix(2_000), as: UTF8.self) }
+        var xml: XMLTree? { XMLTree(body) }
     }
+
+    /// Percent-encodes everything but the unreserved characters of RFC 3986.
+    static func encode(_ text: String) -> String {
+        text.addingPercentEncoding(withAllowedCharacters: unreserved) ?? text
+    }
+
+    /// A query string or form, sorted by name.
+    static func encode(_ parameters: [String: String]) -> String {
+        parameters.sorted { $0.key < $1.key }.map { "\($0.key)=\(encode($0.value))" }.joined(separator: "&")
+    }
+
+    private static let unreserved = CharacterSet(
+        charactersIn: "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~")
 
     /// Collects what comes.
     private final class Sink { var bytes: [UInt8] = [] }
@@ -34,7 +50,6 @@ struct HTTPCall {
         defer { curl_easy_cleanup(curl) }
         wolfscale_curl_text(curl, CURLOPT_URL, url)
         wolfscale_curl_text(curl, CURLOPT_CUSTOMREQUEST, method)
-        for (option, value) in options { wolfscale_curl_text(curl, option, value) }
         wolfscale_curl_number(curl, CURLOPT_NOSIGNAL, 1)
         wolfscale_curl_number(curl, CURLOPT_CONNECTTIMEOUT, connectSeconds)
         // How long it waits for a go-ahead that some servers never give.

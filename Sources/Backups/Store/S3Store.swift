@@ -1,177 +1,123 @@
-import CCurl
-import ClusterCore
-import Cryptography
 import Foundation
-import FoundationXML
+import NodeRuntime
+import Synchronization
 
-/// Backups in a bucket, of Amazon or of anybody who speaks its protocol. libcurl signs the requests.
+/// Backups in an S3 bucket. In a versioned bucket, deleting only adds a delete marker; the agent never removes a version.
 struct S3Store: BackupStore {
-    private let endpoint: URL
-    private let bucket: String
-    private let prefix: String
-    private let region: String
-    private let keys: BucketKeys
+    let client: S3Client
 
-    /// For how long a transfer is tried again while the bucket does not answer: what it belongs to may have taken hours. Lists come
-    /// first in every command, and say soon that the address is wrong.
-    private static let transferPatience = Duration.seconds(300)
-    private static let patience = Duration.seconds(4)
-
-    /// - Parameters:
-    ///   - address: `s3://bucket/prefix`; `?endpoint=https://minio:9000&region=eu-central-1` for others than Amazon.
-    ///   - environment: see ``BucketKeys``.
-    init(_ address: String, environment: [String: String]) throws(BackupError) {
-        guard let parts = URLComponents(string: address), parts.scheme == "s3", let bucket = parts.host, !bucket.isEmpty
-        else { throw BackupError("\(address) is not the address of a bucket; write s3://BUCKET/PREFIX") }
-        keys = try BucketKeys(environment)
-        let options = Dictionary((parts.queryItems ?? []).map { ($0.name, $0.value ?? "") }) { $1 }
-        if let unknown = options.keys.first(where: { !["endpoint", "region"].contains($0) }) {
-            throw BackupError("\(address): unknown option \(unknown); there are endpoint and region")
-        }
-        region = options["region"] ?? environment["AWS_REGION"] ?? "us-east-1"
-        let text = options["endpoint"] ?? environment["AWS_ENDPOINT_URL"] ?? "https://s3.\(region).amazonaws.com"
-        guard let endpoint = URL(string: text), endpoint.host != nil, ["http", "https"].contains(endpoint.scheme) else {
-            throw BackupError("\(text) is not an endpoint; write https://HOST:PORT")
-        }
-        self.endpoint = endpoint
-        self.bucket = bucket
-        let path = parts.path.split(separator: "/").joined(separator: "/")
-        prefix = path.isEmpty ? "" : path + "/"
+    func put(_ name: String, _ bytes: [UInt8]) throws {
+        try client.request("PUT", object: name, body: bytes, retryingFor: S3Client.transferTimeout)
     }
 
-    func put(_ name: String, _ bytes: [UInt8]) throws { _ = try request("PUT", object: name, body: bytes) }
+    func get(_ name: String) throws -> [UInt8] {
+        try client.request("GET", object: name, retryingFor: S3Client.transferTimeout).body
+    }
 
-    func get(_ name: String) throws -> [UInt8] { try request("GET", object: name) }
+    func get(_ name: String, firstBytes: Int) throws -> [UInt8] {
+        try client.request("GET", object: name, range: "bytes=0-\(firstBytes - 1)").body
+    }
 
-    func delete(_ name: String) throws { _ = try request("DELETE", object: name, missing: []) }
+    func delete(_ name: String) throws { try client.request("DELETE", object: name, accepting: [404]) }
+
+    /// Asks for the object itself, so that the result does not depend on a listing.
+    func has(_ name: String) throws -> Bool {
+        let answer = try client.request("GET", object: name, accepting: [403, 404])
+        if answer.isGood { return true }
+        // A caller that may list only a prefix can get 403 for a missing object.
+        return try answer.xml?["Code"] != "NoSuchKey" && list(name).contains(name)
+    }
 
     func list(_ prefix: String) throws -> [String] {
-        var names: [String] = []
-        var last: String?
-        repeat {
-            // In the order in which they are signed. The continuation tokens of Amazon have signs that libcurl 8.14 signs wrongly.
-            var query = "list-type=2&prefix=\(Self.encode(self.prefix + prefix))"
-            if let last { query += "&start-after=\(Self.encode(last))" }
-            let page = BucketPage(try request("GET", query: query))
-            guard page.isWhole else { throw BackupError("\(endpoint) sent a list that cannot be read") }
-            names += page.names.map { String($0.dropFirst(self.prefix.count)) }
-            last = page.hasMore ? page.names.last : nil
-        } while last != nil
-        return names.sorted()
+        var keys: Set<String> = []
+        try client.pages("ListBucketResult", ["list-type": "2", "prefix": client.prefix + prefix]) { page in
+            let found = page.all("Contents").compactMap { $0["Key"] }
+            keys.formUnion(found)
+            if let token = page["NextContinuationToken"], !token.isEmpty { return ["continuation-token": token] }
+            return found.last.map { ["start-after": $0] }
+        }
+        return keys.map(client.name).sorted()
     }
 
-    // MARK: Requests
-
-    private func request(
-        _ method: String, object: String? = nil, query: String = "", body: [UInt8]? = nil, missing: [UInt8]? = nil
-    ) throws -> [UInt8] {
-        let path = object.map {
-            "/" + (prefix + $0).split(separator: "/").map { Self.encode(String($0)) }.joined(separator: "/")
+    /// Whether deleted objects stay for ever: the bucket is versioned, and no lifecycle rule expires noncurrent versions.
+    func keepsDeletedObjects() throws -> Bool {
+        guard try client.request("GET", query: ["versioning": ""]).xml?["Status"] == "Enabled" else { return false }
+        let rules = try client.request("GET", query: ["lifecycle": ""], accepting: [404]).xml?.all("Rule") ?? []
+        return !rules.contains { rule in
+            let prefix = rule["Filter", "Prefix"] ?? rule["Filter", "And", "Prefix"] ?? rule["Prefix"] ?? ""
+            let needsTag = rule["Filter", "Tag"] ?? rule["Filter", "And", "Tag"] != nil
+            return rule["Status"] == "Enabled" && rule["NoncurrentVersionExpiration"] != nil && !needsTag
+                && client.prefix.hasPrefix(prefix)
         }
-        let url =
-            endpoint.absoluteString.trimmingSuffix("/") + "/" + bucket + (path ?? "")
-            + (query.isEmpty ? "" : "?" + query)
-        var problem = ""
-        let isTransfer = object != nil && method != "DELETE"
-        let deadline = ContinuousClock.now + (isTransfer ? Self.transferPatience : Self.patience)
-        var pause = 0.0
-        while pause == 0 || ContinuousClock.now < deadline {
-            Thread.sleep(forTimeInterval: pause)
-            pause = min(max(0.5, pause * 2), 10)
-            let answer = try send(method, url, body)
-            let isObject = method == "GET" && object != nil
-            switch answer.status {
-            // A bucket may fail after it has sent its status.
-            case 200..<300 where !isObject && answer.text.contains("<Error>"): problem = self.problem(answer)
-            case 200..<300: return answer.body
-            case 404 where missing != nil: return missing ?? []
-            case 0, 307, 408, 429, 500...: problem = self.problem(answer)
-            case 400 where answer.text.content(of: "Code") == "RequestTimeout": problem = self.problem(answer)
-            default: throw BackupError("\(method) \(object ?? bucket): \(self.problem(answer))")
+    }
+}
+
+/// A read-only view of a versioned bucket that ignores delete markers, and all versions that were stored after a given time.
+final class S3VersionStore: BackupStore {
+    private let client: S3Client
+    private let cutoff: Date
+    /// The version id of each listed object.
+    private let versions = Mutex<[String: String]>([:])
+
+    init(client: S3Client, cutoff: Date) {
+        self.client = client
+        self.cutoff = cutoff
+    }
+
+    func list(_ prefix: String) throws -> [String] {
+        var found: [String: String] = [:]
+        try client.pages("ListVersionsResult", ["versions": "", "prefix": client.prefix + prefix]) { page in
+            // The versions of a key are listed from the newest to the oldest.
+            for version in page.all("Version") {
+                guard let name = version["Key"].map(client.name), let id = version["VersionId"],
+                    let stored = version["LastModified"].flatMap({ Date(iso8601: $0) })
+                else { throw client.incompleteListing }
+                if stored <= cutoff, found[name] == nil { found[name] = id }
             }
+            return ["key-marker": page["NextKeyMarker"], "version-id-marker": page["NextVersionIdMarker"]]
+                .compactMapValues { $0?.isEmpty == false ? $0 : nil }
         }
-        throw BackupError("\(method) \(object ?? bucket): \(problem)")
+        versions.withLock { $0.merge(found) { $1 } }
+        return found.keys.sorted()
     }
 
-    private func send(_ method: String, _ url: String, _ body: [UInt8]?) throws -> HTTPCall.Answer {
-        let key = try keys.current()
-        var call = HTTPCall(method, url, body: body)
-        call.options = [
-            (CURLOPT_AWS_SIGV4, "aws:amz:\(region):s3"), (CURLOPT_USERNAME, key.id), (CURLOPT_PASSWORD, key.secret),
-        ]
-        call.headers = [
-            "Content-Type": "application/octet-stream", "X-Amz-Content-Sha256": Digest.sha256(body ?? []).hex,
-        ]
-        // Buckets with Object Lock take nothing without it.
-        if let body, let digest = Digest.md5(body) { call.headers["Content-MD5"] = Data(digest).base64EncodedString() }
-        if let token = key.token { call.headers["X-Amz-Security-Token"] = token }
-        return call.run()
+    func has(_ name: String) throws -> Bool { try versions.withLock { $0[name] != nil } || list(name).contains(name) }
+
+    func get(_ name: String) throws -> [UInt8] {
+        guard try has(name), let id = versions.withLock({ $0[name] }) else {
+            throw BackupError("the bucket has no version of \(name)")
+        }
+        return try client.request("GET", object: name, query: ["versionId": id], retryingFor: S3Client.transferTimeout)
+            .body
     }
 
-    /// What the bucket says of a request that it refused.
-    private func problem(_ answer: HTTPCall.Answer) -> String {
-        if let failure = answer.failure { return "\(endpoint) does not answer: \(failure)" }
-        let reason = ["Code", "Message"].compactMap { answer.text.content(of: $0) }.joined(separator: ": ")
-        let wanted = answer.text.content(of: "Region")
-        let isElsewhere = [301, 307].contains(answer.status) || wanted.map { $0 != region } == true
-        let advice = isElsewhere ? ". Name the bucket's region: s3://\(bucket)/…?region=\(wanted ?? "REGION")" : ""
-        return "\(endpoint) answers \(answer.status) \(reason)\(advice)"
-    }
-
-    private static func encode(_ text: String) -> String {
-        text.addingPercentEncoding(withAllowedCharacters: unreserved) ?? text
-    }
-
-    private static let unreserved = CharacterSet(
-        charactersIn: "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~")
+    func put(_ name: String, _ bytes: [UInt8]) throws { throw BackupError("old versions are read-only") }
+    func delete(_ name: String) throws { throw BackupError("old versions are read-only") }
 }
 
-extension HTTPCall.Answer {
-    /// Enough for any error.
-    fileprivate var text: String { String(decoding: body.prefix(2_000), as: UTF8.self) }
-}
-
-extension String {
-    fileprivate func trimmingSuffix(_ suffix: String) -> String {
-        hasSuffix(suffix) ? String(dropLast(suffix.count)) : self
-    }
-
-    /// Between the tags of an XML element that has no others in it.
-    fileprivate func content(of element: String) -> String? {
-        guard let begin = range(of: "<\(element)>"), let end = range(of: "</\(element)>"),
-            begin.upperBound <= end.lowerBound
-        else { return nil }
-        return String(self[begin.upperBound..<end.lowerBound])
-    }
-}
-
-/// One page of a bucket's list.
-private final class BucketPage: NSObject, XMLParserDelegate {
-    private(set) var names: [String] = []
-    private(set) var hasMore = false
-    private(set) var isWhole = false
-    private var text = ""
-
-    init(_ bytes: [UInt8]) {
-        super.init()
-        let parser = XMLParser(data: Data(bytes))
-        parser.delegate = self
-        if !parser.parse() { isWhole = false }
-    }
-
-    func parser(
-        _ parser: XMLParser, didStartElement name: String, namespaceURI: String?, qualifiedName: String?,
-        attributes: [String: String]
-    ) { text = "" }
-
-    func parser(_ parser: XMLParser, foundCharacters characters: String) { text += characters }
-
-    func parser(_ parser: XMLParser, didEndElement name: String, namespaceURI: String?, qualifiedName: String?) {
-        switch name {
-        case "ListBucketResult": isWhole = true
-        case "Key": names.append(text)
-        case "IsTruncated": hasMore = text == "true"
-        default: break
+extension S3Client {
+    /// Reads a listing until a page says that it is the last one. Any page may be empty, because delete markers count as entries.
+    ///
+    /// - Parameter read: Returns the parameters that ask for the next page.
+    fileprivate func pages(
+        _ root: String, _ query: [String: String], read: (XMLTree) throws -> [String: String]?
+    ) throws {
+        var cursor: [String: String] = [:]
+        var seen: Set = [cursor]
+        while true {
+            guard let page = try request("GET", query: query.merging(cursor) { $1 }).xml, page.name == root else {
+                throw incompleteListing
+            }
+            let next = try read(page)
+            if page["IsTruncated"] == "false" { return }
+            guard let next, seen.insert(next).inserted else { throw incompleteListing }
+            cursor = next
         }
     }
+
+    fileprivate var incompleteListing: BackupError {
+        BackupError("\(endpoint) sent a listing that is incomplete or cannot be read")
+    }
+
+    fileprivate func name(ofKey key: String) -> String { String(key.dropFirst(prefix.count)) }
 }

@@ -37,10 +37,9 @@ package struct BackupCheck {
                 sample = taken
             }
         } catch { say("the rows are not compared with this host's: \(error)") }
-        if let newest = try catalog.copies().last, newest.id != point.copy.id {
-            throw CommandFailure(
-                "the newest backup, \(newest.id), cannot be restored, because a part of the log is missing. Make a new one: "
-                    + "wolfscale backup now")
+        let inventory = try catalog.inventory()
+        if let (id, reason) = inventory.unusable.first(where: { $0.key > point.copy.id }) {
+            throw CommandFailure("the backup \(id) cannot be restored: \(reason). Make a new one: wolfscale backup now")
         }
         let session = try await ScratchRestore(
             catalog: catalog, server: server, serverOptions: configuration.database.serverOptions, logger: logger

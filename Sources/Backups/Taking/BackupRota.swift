@@ -42,10 +42,12 @@ package final class BackupRota: NodePart {
 
     package func fill(_ report: inout PeerReport) {
         (report.canMakeBackups, report.backup) = (own?.isAble ?? false, own?.report)
+        report.backupKeys = own?.keys.ownIDs
         (report.backupKeeper, report.backupAskedMs) = (chosen, request?.name)
     }
 
     package func runPeriodicTasks() {
+        own?.keys.update()
         lastKnown = status ?? lastKnown
         lastKnown?.copyingMB = nil
         lastKnown?.waiting = nil
@@ -53,10 +55,12 @@ package final class BackupRota: NodePart {
         guard consensus.raft.role == .leader else { return chosen = nil }
         var candidates = context.reports.keys.compactMap { number -> BackupAssignment.Candidate? in
             guard let report = context.recentReport(of: number), report.canMakeBackups == true else { return nil }
-            return BackupAssignment.Candidate(number: number, isPrimary: report.database == .primary)
+            return BackupAssignment.Candidate(
+                number: number, isPrimary: report.database == .primary, hasKey: hasKey(report.backupKeys))
         }
         if own?.isAble == true {
-            candidates.append(BackupAssignment.Candidate(number: identity.number, isPrimary: true))
+            candidates.append(
+                BackupAssignment.Candidate(number: identity.number, isPrimary: true, hasKey: hasKey(own?.keys.ownIDs)))
         }
         // A new leader finds out who is at it.
         let current = chosen ?? context.reports.keys.first { context.recentReport(of: $0)?.backup != nil }
@@ -64,6 +68,8 @@ package final class BackupRota: NodePart {
         let isLost = ContinuousClock.now - keeperSeen > .seconds(60)
         chosen = BackupAssignment.choose(candidates, current: isLost ? nil : current)
     }
+
+    private func hasKey(_ ids: [String]?) -> Bool { lastKnown?.key.flatMap { ids?.contains($0) } ?? true }
 
     /// The member whose turn it is sees the request in this one's reports, and so does the next, if that one fails.
     package func ask() async throws(AdministrationError) -> BackupStatus {
@@ -92,11 +98,8 @@ enum BackupAssignment {
         var number: NodeNumber
         /// Copying a leader costs its clients something.
         var isPrimary: Bool
-
-        init(number: NodeNumber, isPrimary: Bool) {
-            self.number = number
-            self.isPrimary = isPrimary
-        }
+        /// Whether the member has the key that the destination uses.
+        var hasKey = true
     }
 
     /// - Parameters:
@@ -105,8 +108,9 @@ enum BackupAssignment {
     static func choose(_ candidates: [Candidate], current: NodeNumber?) -> NodeNumber? {
         // A copy may take hours, and is not given up because of a moment.
         if let current, !candidates.contains(where: { $0.number == current }) { return current }
-        let followers = candidates.filter { !$0.isPrimary }
-        let best = followers.isEmpty ? candidates : followers
+        let able = candidates.contains(where: \.hasKey) ? candidates.filter(\.hasKey) : candidates
+        let followers = able.filter { !$0.isPrimary }
+        let best = followers.isEmpty ? able : followers
         if let current, best.contains(where: { $0.number == current }) { return current }
         return best.map(\.number).min()
     }

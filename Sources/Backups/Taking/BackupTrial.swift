@@ -35,14 +35,15 @@ final class BackupTrial {
         let paths = ServerPaths(dataDirectory: configuration.node.dataDirectory)
         let log = paths.run + "/backup-check.log"
         do {
-            let disk = try DiskSpace(of: paths.dataDirectory)
+            let directory = configuration.backupCheckDirectory
+            try DurableFile.makeDirectory(directory)
+            let disk = try DiskSpace(of: directory)
             guard
                 BackupTrialPlan.hasRoom(
                     dataBytes: newest.dataBytes, freeBytes: disk.availableBytes, totalBytes: disk.totalBytes)
             else {
                 throw BackupError(
-                    "\(paths.dataDirectory) has no room for a second database. Run `wolfscale backup check --directory` with a folder on "
-                        + "another disk")
+                    "\(directory) has no room for a second database. Set backup.check_dir to a folder on another disk")
             }
             unlink(log)
             let started = try ChildProcess.spawn(
@@ -90,4 +91,9 @@ enum BackupTrialPlan {
     static func hasRoom(dataBytes: UInt64, freeBytes: UInt64, totalBytes: UInt64) -> Bool {
         freeBytes > dataBytes + dataBytes / 2 + totalBytes / 10
     }
+}
+
+extension Configuration {
+    /// Where backups are restored for a trial.
+    package var backupCheckDirectory: String { backup.checkDirectory ?? node.dataDirectory + "/check" }
 }

@@ -1,5 +1,6 @@
 import APIModel
 import ClusterCore
+import Cryptography
 import Foundation
 import Keeper
 import Logging
@@ -19,6 +20,7 @@ package final class Backups {
     private let copies: CopyServer
     private let rota: BackupRota
     package let schedule: BackupSchedule
+    package let keys: MemberKeys
     private let threads: NIOThreadPool
     private let logger: Logger
     private(set) var status = BackupStatus()
@@ -49,6 +51,7 @@ package final class Backups {
     private var (failedCopies, failedLogs) = (0, 0)
     /// Of the last copy. It stays in the status although the log can be stored.
     private var copyFailure: String?
+    private var pruneFailure: String?
 
     private nonisolated static let pieceBytesMax = 16 << 20
     /// The folder in which this member has seen the cluster's backups.
@@ -70,6 +73,7 @@ package final class Backups {
         self.schedule = schedule
         self.copies = copies
         self.rota = rota
+        keys = MemberKeys(context)
         threads = context.consensus.threads
         logger = context.logger
         trial = BackupTrial(context.configuration, logger: context.logger)
@@ -104,7 +108,7 @@ package final class Backups {
         guard rota.isOwnTurn else {
             copying?.cancel()
             trial.stop()
-            (candidate, copyFailure, notedEvents) = (nil, nil, nil)
+            (candidate, copyFailure, pruneFailure, notedEvents) = (nil, nil, nil, nil)
             (catalog, newest, logged, status) = (nil, nil, nil, BackupStatus())
             return
         }
@@ -132,11 +136,16 @@ package final class Backups {
     }
 
     private func openCatalog() async throws -> BackupCatalog {
-        if let catalog, copying != nil || ContinuousClock.now < nextLookAt { return catalog }
+        if let catalog, copying != nil || (ContinuousClock.now < nextLookAt && keys.isCurrent(catalog)) {
+            return catalog
+        }
+        await context.awaitFirstReports()
+        try await keys.retry()
+        keys.update()
+        let (ring, policy) = (keys.ring, keys.policy)
         let (configuration, identity) = (context.configuration, context.identity)
         let (era, state, isAsked) = (context.consensus.raft.term.era, context.store, !rota.requests.isEmpty)
-        let (opened, copies, pieces, intervals, proof) = try await BlockingThread.run("backup") {
-            let catalog = try configuration.openBackups()
+        let (opened, inventory, intervals, proof) = try await BlockingThread.run("backup") {
             let destination = configuration.backup.destination.flatMap { $0.hasPrefix("s3://") ? nil : $0 }
             let folder = destination.map { [UInt8]($0.utf8) }
             let isKnown = try folder != nil && state.value(Self.folderKey) == folder
@@ -144,15 +153,20 @@ package final class Backups {
             if let destination, isAsked, !isKnown {
                 try DurableFile.makeDirectory(destination, mode: 0o755)
             }
+            var catalog = try configuration.openBackups(keys: ring)
             try catalog.claim(
-                for: BackupCatalog.Owner(id: identity.clusterID, name: identity.clusterName), mayBeEmpty: !isKnown)
+                for: BackupCatalog.Owner(id: identity.clusterID, name: identity.clusterName), policy: policy,
+                mayBeEmpty: !isKnown)
             if !isKnown { try state.set(Self.folderKey, to: folder) }
+            let inventory = try catalog.inventory()
             return (
-                catalog, try catalog.copies(), try catalog.log(era: era), try RestorableInterval.all(in: catalog),
-                try catalog.proof()
+                catalog, inventory, try RestorableInterval.all(inventory, in: catalog), try ifReadable(catalog.proof)
             )
         }
-        let present = copies.filter { $0.era == era }
+        let present = inventory.copies.filter { $0.era == era && !inventory.incomplete.contains($0.id) }
+        let pieces = inventory.log.filter { $0.era == era }
+        status.key = opened.currentKey?.description
+        status.warnings = inventory.unreadable.max { $0.key < $1.key }.map { ["a backup cannot be read: \($0.value)"] }
         newest = present.last?.id
         status.lastCopy = newest
         let interval = intervals.last { $0.chain.copies[0].era == era }
@@ -170,6 +184,8 @@ package final class Backups {
     private func failed(_ error: any Error) {
         guard !Task.isCancelled else { return }
         failures += 1
+        // Lets the leader choose a member that has the key.
+        if let key = (error as? BackupError)?.missingKey { status.key = "\(key)" }
         // Read anew, in case somebody has changed something there.
         catalog = nil
         nextLogAt = .now + Self.pauseBeforeLog(failedLogs)
@@ -219,9 +235,11 @@ package final class Backups {
         }
         if isQuiet, end == committed {
             let time = now.addingTimeInterval(-(silenceMax / .seconds(1)))
-            let stored = StoredLogEnd(era: context.consensus.raft.term.era, lsn: end, time: time)
-            try await BlockingThread.run("backup") { try catalog.put(stored) }
             lastWrite = max(lastWrite ?? time, time)
+        }
+        if let lastWrite {
+            let stored = StoredLogEnd(era: context.consensus.raft.term.era, lsn: end, time: lastWrite)
+            try await BlockingThread.run("backup") { try catalog.put(stored) }
         }
         if let lastWrite, status.restorableSince != nil {
             status.restorableUntil = max(status.restorableUntil ?? "", lastWrite.formatted(.iso8601))
@@ -291,7 +309,7 @@ package final class Backups {
     }
 
     private func copy(into catalog: BackupCatalog) async throws -> BackupRecord {
-        let (log, threads, configuration) = (context.consensus.log, threads, context.configuration)
+        let (log, threads) = (context.consensus.log, threads)
         let id = try await BlockingThread.run("backup") { try catalog.unusedID(at: Date()) }
         let committed = context.consensus.raft.committed
         let (start, term, state) = try await threads.runIfActive {
@@ -300,7 +318,7 @@ package final class Backups {
         }
         guard let term else { throw BackupError("the log was purged at that moment") }
         // What an interrupted copy has left may take the room that this one needs.
-        try await BlockingThread.run("backup") { try catalog.removeOld(keep: configuration.backup.keep, current: id) }
+        await prune(catalog, current: id)
         copyingFrom = start
         if logged == nil { logged = start }
         logger.notice("copying the database to the backup destination", metadata: ["id": "\(id)"])
@@ -335,19 +353,25 @@ package final class Backups {
             version: driver.monitor?.observation?.versionText ?? "",
             node: context.identity.nodeID)
         try await withTaskCancellationHandler {
-            try await BlockingThread.run("backup") { [logger] in
-                try catalog.finish(record, retry: retry)
-                // The next copy begins with the same.
-                do { try catalog.removeOld(keep: configuration.backup.keep, current: id) } catch {
-                    logger.warning(
-                        "the new backup is good, but old ones cannot be deleted. Let the agent delete at backup.destination, or the next backup fails",
-                        metadata: ["error": "\(error)"])
-                }
-            }
+            try await BlockingThread.run("backup") { try catalog.finish(record, retry: retry) }
         } onCancel: {
             retry.cancel()
         }
+        await prune(catalog, current: id)
         return record
+    }
+
+    /// A failure is reported, and never stops new backups.
+    private func prune(_ catalog: BackupCatalog, current: String) async {
+        let keep = context.configuration.backup.keep
+        do {
+            try await BlockingThread.run("backup") { try catalog.prune(keep: keep, current: current) }
+            pruneFailure = nil
+        } catch {
+            let text = "old backups cannot be deleted, so backup.destination keeps growing: \(error)"
+            if pruneFailure != text { logger.warning("\(text)") }
+            pruneFailure = text
+        }
     }
 
     /// With room for a second copy on this host, a copy waits for a destination that does not answer. Without, the program that makes it
@@ -373,6 +397,8 @@ package final class Backups {
         var report = status
         report.member = context.identity.nodeID
         report.proofFailure = trial.failure
+        report.warnings =
+            (status.warnings ?? []) + keys.warnings(current: status.key) + [pruneFailure].compactMap(\.self)
         if copying != nil {
             report.copyingMB = copyProgress.bytes >> 20
             report.waiting = retry?.problem

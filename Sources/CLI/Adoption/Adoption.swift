@@ -1,5 +1,4 @@
 import ClusterCore
-import CoreFoundation
 import Foundation
 import Glibc
 import Keeper
@@ -12,23 +11,67 @@ import WANLink
 /// Makes the data of an existing server the beginning of a new cluster. The files are moved, not copied.
 struct Adoption {
     let server: ExistingServer
-    let configuration: Configuration
+    private var configuration: Configuration
     /// The OS user that will run the agent; nil: this one.
-    var owner: String?
+    private let owner: String?
+    private let agent: AgentService?
 
     private var paths: ServerPaths { ServerPaths(dataDirectory: configuration.node.dataDirectory) }
 
-    func obstacles() throws -> [String] {
-        var obstacles = try server.obstacles()
-        if FileManager.default.fileExists(atPath: paths.data)
-            || FileManager.default.fileExists(atPath: paths.dataDirectory + "/wal/metadata")
-        {
+    /// - Parameter values: The new configuration. The server's addresses, socket and schema are put into it.
+    init(_ server: ExistingServer, values: inout [String: SettingValue], file: String, owner: String?) throws {
+        (self.server, self.owner, agent) = (server, owner, AgentService(reading: file))
+        let (address, schemas) = (server.address, try server.schemas())
+        values["database.host"] = .text(address.hosts[0])
+        if address.hosts.count > 1 { values["database.extra_hosts"] = .list(Array(address.hosts.dropFirst())) }
+        values["database.port"] = .integer(address.port)
+        values["database.database"] = schemas.count == 1 ? .text(schemas[0]) : nil
+
+        let folder = URL(filePath: server.socket).deletingLastPathComponent().resolvingSymlinksInPath().path
+        let staysInPlace = server.socket.hasPrefix("/") && !(folder + "/").hasPrefix(server.dataDirectory + "/")
+        let isWritable =
+            (agent != nil && AgentService.runtimeDirectory(of: server.socket) != nil)
+            || SystemUser(name: owner ?? NSUserName()).may(.write, folder)
+        if staysInPlace, isWritable { values["database.socket"] = .text(server.socket) }
+        configuration = try ConfigurationReader.read(text: ConfigurationTemplate.render(values), file: file)
+    }
+
+    /// Compares a trial server with the running one, and puts the options that it found into `values`. Throws if anything prevents
+    /// the adoption.
+    mutating func compare(values: inout [String: SettingValue]) throws -> AdoptionComparison {
+        var obstacles = try server.obstacles() + configuration.mistakes + takenPorts()
+        if FileManager.default.fileExists(atPath: paths.data) || configuration.hasLog {
             obstacles.append("\(paths.dataDirectory) holds another node already: choose another --data-dir")
         }
-        guard obstacles.isEmpty else { return obstacles }
-        let trial = TrialStart(
-            settings: configuration.database.serverOptions, owner: owner, folder: paths.dataDirectory + ".trial")
-        return [try trial.obstacle()].compactMap { $0 }
+        if obstacles.isEmpty {
+            do {
+                let comparison = try AdoptionComparison(server, configuration, owner: owner)
+                configuration.database.serverOptions = comparison.options.lines(for: paths)
+                values["database.server_options"] = .list(configuration.database.serverOptions)
+                return comparison
+            } catch let failure as TrialServer.StartFailure {
+                obstacles.append(
+                    "with its present settings, a server that \(owner ?? "this user") runs does not start: \(failure). Correct "
+                        + "them in its option file, restart it, and run this command again")
+            }
+        }
+        throw CommandFailure("this is in the way:\n" + obstacles.map { "- \($0)" }.joined(separator: "\n"))
+    }
+
+    /// Without the service, the administrator can still edit the file before the agent starts.
+    private func takenPorts() -> [String] {
+        guard agent != nil else { return [] }
+        return [
+            ("node", configuration.node.bindAddress), ("api", configuration.api.bindAddress),
+            ("proxy", configuration.proxy.bindAddress),
+        ]
+        .compactMap { section, text in
+            guard let address = PeerAddress(text), case .taken(let reason) = PortProbe.tryBinding(address) else {
+                return nil
+            }
+            return "the agent cannot listen on \(address): \(reason). Run this command with "
+                + "WOLFSCALE_\(section.uppercased())_BIND_ADDRESS=HOST:PORT in its environment"
+        }
     }
 
     /// For people, before anything is done.
@@ -38,6 +81,7 @@ struct Adoption {
             isOnSameDisk
                 ? "Move its files to \(paths.data)."
                 : "Leave its files on their disk, in a folder below \(server.dataDirectory); \(paths.data) becomes a link to it.",
+            "Start a server on the moved files. If that fails, put everything back and restart the old server.",
             "Make a new cluster with this data. Hosts that join it later get a copy.",
             "Clients cannot write until the agent runs. That takes a few seconds if you start it at once.",
         ]
@@ -51,46 +95,64 @@ struct Adoption {
         return lines
     }
 
-    /// - Returns: the service that was switched off, if there was one.
-    func run() throws -> String? {
-        var status = stat()
-        guard stat(server.dataDirectory, &status) == 0 else {
+    func run(_ comparison: AdoptionComparison) throws {
+        guard let status = FileStatus(server.dataDirectory) else {
             throw CommandFailure("cannot read \(server.dataDirectory)")
         }
-        let ownerBefore = (user: status.st_uid, group: status.st_gid)
-        let directory = try DataDirectory.open(paths.dataDirectory)
+        var directory: DataDirectory? = try DataDirectory.open(paths.dataDirectory)
+        try comparison.options.copyFiles(to: paths)
         try server.writeOutMemory()
-        var (held, service) = try server.stop()
+        // A lost terminal must not end the command while no server runs.
+        for number in [SIGHUP, SIGINT, SIGPIPE] { signal(number, SIG_IGN) }
+        let (held, service) = try server.stop()
+        var startedAgent: AgentService?
         do {
-            // Members that join are told from the data by a transaction, so there must be one.
-            if held.isEmpty { held.advance(to: GTID(domain: 0, server: 1, sequence: 1)) }
-            try CopyReceiver.mark(server.dataDirectory, as: .position(held.position))
-            try setBinlogsAside()
-            if isOnSameDisk {
-                try DurableFile.move(server.dataDirectory, to: paths.data)
-            } else {
-                try DurableFile.makeLink(at: paths.data, to: try OwnDisk.moveDown(server.dataDirectory))
-            }
-            _ = try NewCluster(
-                configuration: configuration, port: configuration.peerBinding.port, logger: Logger(label: "wolfscale")
-            ).make(
-                in: directory.wal, log: LogID(UInt64.random(in: 0 ... .max)),
-                holding: NewCluster.Data(state: GTIDState(held.position.gtids)))
-            try giveToOwner()
+            try moveData(holding: held)
+            _ = try KeyRing(configuration).logKey()
+            let real = try TrialServer(configuration: configuration, owner: owner).onAdoptedData()
+            for line in comparison.surprises(in: real) { print("warning: on the real data, \(line)") }
             for path in [paths.dataDirectory, paths.data] { try DurableFile.syncFileSystem(of: path) }
+            // The agent needs the lock.
+            _ = directory.take()
+            startedAgent = agent
+            try agent?.start(configuration)
         } catch {
-            throw CommandFailure(undo(service, ownerBefore, after: error))
+            throw CommandFailure("cannot take the data over: \(error). " + undo(service, startedAgent, status))
         }
-        return service?.name
+        if let service { print("switched the service \(service.name) off") }
+        print("the data is in \(paths.data), and the error log is \(paths.errorLog)")
+        print(
+            agent == nil
+                ? "now start the agent: wolfscale start --config \(configuration.file ?? "")"
+                : "the agent runs; see `wolfscale status`")
+    }
+
+    private func moveData(holding held: GTIDState) throws {
+        var held = held
+        // Members that join are told from the data by a transaction, so there must be one.
+        if held.isEmpty { held.advance(to: GTID(domain: 0, server: 1, sequence: 1)) }
+        try CopyReceiver.mark(server.dataDirectory, as: .position(held.position))
+        try moveBinlogs(to: paths.dataDirectory + "/binlogs-before")
+        if isOnSameDisk {
+            try DurableFile.move(server.dataDirectory, to: paths.data)
+        } else {
+            try DurableFile.makeLink(at: paths.data, to: try OwnDisk.moveDown(server.dataDirectory))
+        }
+        _ = try NewCluster(
+            configuration: configuration, port: configuration.peerBinding.port, logger: Logger(label: "wolfscale")
+        )
+        .make(
+            in: paths.dataDirectory + "/wal", log: LogID(UInt64.random(in: 0 ... .max)),
+            holding: NewCluster.Data(state: GTIDState(held.position.gtids)))
+        try giveToOwner()
     }
 
     /// The agent's server begins a binary log of its own. The old files stay, for whoever restores old backups.
-    private func setBinlogsAside() throws {
+    private func moveBinlogs(to aside: String) throws {
         let files = FileManager.default
         let index = try files.contentsOfDirectory(atPath: server.dataDirectory).filter { $0.hasSuffix(".index") }
         for name in index {
             let base = String(name.dropLast(".index".count)) + "."
-            let aside = paths.dataDirectory + "/binlogs-before"
             try DurableFile.makeDirectory(aside)
             for file in try files.contentsOfDirectory(atPath: server.dataDirectory) where file.hasPrefix(base) {
                 try DurableFile.move(server.dataDirectory + "/" + file, to: aside + "/" + file)
@@ -106,11 +168,13 @@ struct Adoption {
     }
 
     /// Puts everything back, so that the old server can go on.
-    private func undo(
-        _ service: SystemService?, _ ownerBefore: (user: uid_t, group: gid_t), after error: any Error
-    ) -> String {
+    ///
+    /// - Returns: the outcome, for the administrator.
+    private func undo(_ service: SystemService?, _ agent: AgentService?, _ before: FileStatus) -> String {
         let files = FileManager.default
+        let oldOwner = "\(before.user):\(before.group)"
         do {
+            try agent?.remove(paths)
             if isLink(paths.data) {
                 try files.removeItem(atPath: paths.data)
             } else if !files.fileExists(atPath: server.dataDirectory) {
@@ -118,29 +182,38 @@ struct Adoption {
             }
             try OwnDisk.moveUp(server.dataDirectory)
             try CopyReceiver.removeMark(in: server.dataDirectory)
-            try ManagedServer.run(
-                "/bin/chown", ["-R", "\(ownerBefore.user):\(ownerBefore.group)", server.dataDirectory])
-            try files.removeItem(atPath: paths.dataDirectory + "/wal")
+            if agent != nil {
+                try moveBinlogs(to: paths.dataDirectory + "/binlogs-of-failed-adoption")
+                for name in ["master.info", "relay-log.info"] {
+                    try DurableFile.remove(server.dataDirectory + "/" + name)
+                }
+                if let folder = configuration.database.socket.flatMap(AgentService.runtimeDirectory) {
+                    chown("/run/" + folder, before.user, before.group)
+                }
+            }
+            for name in ["/wal", "/state", AdoptedOptions.filesFolder] {
+                try DurableFile.remove(paths.dataDirectory + name)
+            }
             let aside = paths.dataDirectory + "/binlogs-before"
             if files.fileExists(atPath: aside) {
                 for file in try files.contentsOfDirectory(atPath: aside) {
                     try DurableFile.move(aside + "/" + file, to: server.dataDirectory + "/" + file)
                 }
             }
-            try service?.switchOn()
-            return "cannot take the data over: \(error). Everything is as it was"
-                + (service == nil ? "; start the old server again" : ", and the old server runs again")
-        } catch let second {
+            try ManagedServer.run("/bin/chown", ["-RL", oldOwner, server.dataDirectory])
+        } catch {
             return
-                "cannot take the data over: \(error). The files could not be put back either: \(second). No data is deleted. Move the "
-                + "files from \(paths.data) to \(server.dataDirectory), if they are not there, and start the old server"
+                "The files could not be put back either: \(error). No data is deleted. Move the files from \(paths.data) to "
+                + "\(server.dataDirectory), if they are not there, and start the old server"
         }
+        do { try server.restart(service, as: before.user) } catch {
+            return
+                "The files are back in \(server.dataDirectory), but the old server did not start (\(error)); start it yourself"
+        }
+        return "Everything is as it was, and the old server runs again"
     }
 
-    private func isLink(_ path: String) -> Bool {
-        var status = stat()
-        return lstat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFLNK
-    }
+    private func isLink(_ path: String) -> Bool { FileStatus(path, followingLinks: false)?.type == S_IFLNK }
 
     private var isOnSameDisk: Bool {
         func device(_ path: String) -> dev_t? {
@@ -148,8 +221,7 @@ struct Adoption {
             while !FileManager.default.fileExists(atPath: existing.path), existing.path != "/" {
                 existing.deleteLastPathComponent()
             }
-            var status = stat()
-            return stat(existing.path, &status) == 0 ? status.st_dev : nil
+            return FileStatus(existing.path)?.device
         }
         // A mount point cannot be moved.
         let parent = URL(fileURLWithPath: server.dataDirectory).deletingLastPathComponent().path

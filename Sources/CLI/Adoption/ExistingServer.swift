@@ -11,7 +11,11 @@ struct ExistingServer {
     let dataDirectory: String
     let pid: pid_t
     let version: ServerVersion
+    let profile: ServerProfile
     private let session: SQLSession
+    /// The command line and environment of the process.
+    private let arguments: [String]
+    private let environment: [String]
 
     private static let sockets = ["/run/mysqld/mysqld.sock", "/var/lib/mysql/mysql.sock", "/tmp/mysql.sock"]
 
@@ -24,7 +28,7 @@ struct ExistingServer {
         var problem = "no server listens on \(socket ?? Self.sockets.joined(separator: ", "))"
         for socket in socket.map({ [$0] }) ?? Self.sockets + [directory + "/mysql.sock"]
         where FileManager.default.fileExists(atPath: socket) {
-            do throws(SQLError) {
+            do {
                 let session = try SQLSession(
                     SQLConfiguration(address: .unix(socket), user: NSUserName(), connectTimeout: .seconds(5)))
                 let row = try session.query("SELECT @@datadir, @@pid_file, @@version").rows.first ?? []
@@ -39,6 +43,11 @@ struct ExistingServer {
                         String(decoding: text, as: UTF8.self).trimmingCharacters(in: .whitespacesAndNewlines)),
                     let version = ServerVersion(row[2] ?? "")
                 else { throw SQLError(kind: .client, message: "its process cannot be found by \(pidFile)") }
+                let profile = try ServerProfile(session, pid: pid)
+                self.profile = profile
+                (arguments, environment) = (
+                    Self.strings(in: "/proc/\(pid)/cmdline"), Self.strings(in: "/proc/\(pid)/environ")
+                )
                 (dataDirectory, self.pid, self.version, self.session) = (directory, pid, version, session)
                 return
             } catch { problem = "\(socket): \(error)" }
@@ -46,6 +55,11 @@ struct ExistingServer {
         throw CommandFailure(
             "cannot log in to the server that uses \(path): \(problem). Check that the server runs, and run this command as root. If "
                 + "its socket is elsewhere, add --socket PATH")
+    }
+
+    private static func strings(in file: String) -> [String] {
+        let content = (try? FileHandle(forReadingAtPath: file)?.readToEnd()) ?? Data()
+        return content.split(separator: 0).map { String(decoding: $0, as: UTF8.self) }
     }
 
     // MARK: What it is
@@ -58,6 +72,11 @@ struct ExistingServer {
                 "MariaDB \(version) is too old. Upgrade the server first: to 10.6.19, 10.11.9, 11.4.3 or later"
             )
         }
+        if let installed = ServerProgram.version(of: try ManagedServer.find("mariadbd")),
+            installed.series != version.series
+        {
+            obstacles.append("it runs MariaDB \(version), but \(installed) is installed: finish that upgrade first")
+        }
         if try !DatabaseProbe.replicaChannels(session).isEmpty {
             obstacles.append("it is a replica of another server: run STOP SLAVE and RESET SLAVE ALL first")
         }
@@ -65,7 +84,7 @@ struct ExistingServer {
             session,
             [
                 "binlog_storage_engine", "wsrep_on", "innodb_data_home_dir", "innodb_undo_directory",
-                "innodb_log_group_home_dir",
+                "innodb_log_group_home_dir", "aria_log_dir_path", "innodb_data_file_path", "innodb_temp_data_file_path",
             ])
         if let engine = values["binlog_storage_engine"], !engine.isEmpty {
             obstacles.append(
@@ -83,11 +102,13 @@ struct ExistingServer {
         return obstacles
     }
 
-    /// Where clients reach it.
-    func address() throws -> (host: String, port: Int) {
-        let row = try session.query("SELECT @@bind_address, @@port").rows.first ?? []
-        let host = row[0].flatMap { ["", "*", "::"].contains($0) ? nil : $0 } ?? "0.0.0.0"
-        return (host, row[1].flatMap { Int($0) } ?? 3306)
+    var socket: String { profile.variables["socket"] ?? "" }
+
+    /// Where clients reach it by TCP. A server without networking gets loopback, which the proxy needs.
+    var address: (hosts: [String], port: Int) {
+        guard let port = profile.variables["port"].flatMap(Int.init), port != 0 else { return (["127.0.0.1"], 3306) }
+        let hosts = (profile.variables["bind_address"] ?? "").split { $0 == "," || $0 == " " }.map(String.init)
+        return (hosts.isEmpty ? ["*"] : hosts, port)
     }
 
     /// Those of applications.
@@ -102,47 +123,57 @@ struct ExistingServer {
 
     func tablesOutsideInnoDB() throws -> [ForeignTable] { try DatabaseProbe.nonTransactionalTables(session) }
 
-    /// What its administrator has set, as lines of an option file, without what the agent decides.
-    func settings() throws -> [String] {
-        let rows = try session.query(
-            """
-            SELECT LOWER(VARIABLE_NAME), GLOBAL_VALUE FROM information_schema.SYSTEM_VARIABLES \
-            WHERE GLOBAL_VALUE IS NOT NULL AND (GLOBAL_VALUE_ORIGIN IN ('CONFIG', 'COMMAND-LINE', 'SQL') OR VARIABLE_NAME IN \
-            ('CHARACTER_SET_SERVER', 'COLLATION_SERVER', 'EVENT_SCHEDULER', 'LOWER_CASE_TABLE_NAMES', 'SQL_MODE')) ORDER BY 1
-            """
-        ).rows
-        return try plugins()
-            + rows.compactMap { row in
-                guard let name = row[0], let value = row[1], !Self.isDecidedByAgent(name) else { return nil }
-                return value.contains { $0 == "#" || $0 == ";" } ? "\(name)=\"\(value)\"" : "\(name)=\(value)"
-            }
+    /// The options of its option files and its command line.
+    func startOptions() -> [OptionLine] {
+        let selectors = arguments.filter { $0.hasPrefix("--defaults-") || $0 == "--no-defaults" }
+        let printed = try? ManagedServer.run("/usr/bin/env", context + ["my_print_defaults"] + selectors + ["--mysqld"])
+        return ((printed ?? "").split(separator: "\n").map(String.init) + arguments).filter { $0.hasPrefix("--") }
+            .map { OptionLine(argument: String($0.dropFirst(2))) }
     }
 
-    /// No variable has the lines that load plugins. Those that `INSTALL SONAME` has loaded are known to the data.
-    private func plugins() throws -> [String] {
+    /// Arguments for `env` that restore the working directory and the variables with which the server was started.
+    private var context: [String] {
+        let directory = environment.first { $0.hasPrefix("PWD=") }.map { String($0.dropFirst("PWD=".count)) }
+        let variables = environment.filter { $0.starts(with: /(TZ|HOME|TMPDIR|MYSQL_\w+|MARIADB_\w+)=/) }
+        return ["-C", directory.flatMap { access($0, X_OK) == 0 ? $0 : nil } ?? "/"] + variables
+    }
+
+    /// The plugin libraries that options have loaded.
+    func loadedLibraries() throws -> [String] {
         try session.query(
             """
             SELECT DISTINCT PLUGIN_LIBRARY FROM information_schema.PLUGINS WHERE PLUGIN_LIBRARY IS NOT NULL \
-            AND PLUGIN_STATUS = 'ACTIVE' AND PLUGIN_NAME NOT IN (SELECT name FROM mysql.plugin) ORDER BY 1
+            AND PLUGIN_NAME NOT IN (SELECT name FROM mysql.plugin) ORDER BY 1
             """
-        ).rows.compactMap { row in row[0].map { "plugin_load_add=\($0)" } }
+        ).rows.compactMap { $0[0] }
     }
 
-    private static let ownNames: Set<String> = [
-        "basedir", "bind_address", "binlog_storage_engine", "datadir", "init_file", "innodb_data_home_dir",
-        "innodb_log_group_home_dir",
-        "innodb_undo_directory", "log_error", "pid_file", "port", "read_only", "secure_timestamp", "server_id",
-        "skip_networking", "skip_slave_start", "socket", "tmpdir", "timestamp", "user",
-    ]
-    private static let ownPrefixes = [
-        "binlog_checksum", "binlog_do_db", "binlog_format", "binlog_ignore_db", "gtid_", "log_bin",
-        "log_slave_updates", "relay_log", "replicate_", "report_", "rpl_",
-        "slave_", "sync_binlog", "wsrep_",
-    ]
+    /// The plugins that the data loads, after `INSTALL SONAME`.
+    func installedPlugins() throws -> [(name: String, library: String)] {
+        try session.query("SELECT LOWER(name), dl FROM mysql.plugin").rows.map { ($0[0] ?? "", $0[1] ?? "") }
+    }
 
-    private static func isDecidedByAgent(_ name: String) -> Bool {
-        ownNames.contains(name) || ownPrefixes.contains { name.hasPrefix($0) }
-            || ServerOptions.guarantee.contains { $0.option == name && name != "event_scheduler" }
+    /// The accounts whose logins depend on the server's OS user, or do not pass through the proxy.
+    func loginChanges() throws -> [String] {
+        func uses(_ plugins: String) -> String { "Priv REGEXP '\"plugin\": *\"(\(plugins))\"'" }
+        let kinds = [
+            (
+                uses("pam|gssapi"),
+                "log in by PAM or GSSAPI, which works only if the agent's user gets access to their files"
+            ),
+            (
+                "(\(uses("pam|gssapi|unix_socket|mysql_old_password")) OR JSON_VALUE(Priv, '$.ssl_type') > 1 OR "
+                    + "Host REGEXP '^[^:]*[a-z][^:]*$' AND Host <> 'localhost') AND User NOT IN ('', 'root', 'mysql')",
+                "can log in to the server, but not through the proxy"
+            ),
+        ]
+        return try kinds.compactMap { condition, effect in
+            let accounts = try session.query(
+                "SELECT CONCAT(User, '@', Host) FROM mysql.global_priv WHERE \(condition) ORDER BY 1"
+            )
+            .rows.compactMap { $0[0] }
+            return accounts.isEmpty ? nil : "these accounts \(effect): \(accounts.joined(separator: ", "))"
+        }
     }
 
     // MARK: Its end
@@ -173,7 +204,7 @@ struct ExistingServer {
                 }
             }
             let deadline = ContinuousClock.now + .seconds(600)
-            while kill(pid, 0) == 0 {
+            while isRunning {
                 guard ContinuousClock.now < deadline else {
                     throw CommandFailure("the server (process \(pid)) has not ended within 10 minutes")
                 }
@@ -196,33 +227,28 @@ struct ExistingServer {
         return (held, service)
     }
 
+    /// A process that has ended, and that its parent has not reaped, still takes signals.
+    private var isRunning: Bool {
+        kill(pid, 0) == 0 && Self.strings(in: "/proc/\(pid)/stat").first?.contains(") Z ") != true
+    }
+
+    /// Starts it again as it was started, and waits until it answers.
+    func restart(_ service: SystemService?, as user: uid_t) throws {
+        if let service { return try service.switchOn() }
+        let command =
+            ["/usr/bin/env"] + context + ["setsid", try ManagedServer.find("mariadbd")] + arguments.dropFirst()
+        _ = try ChildProcess.spawn(command + (geteuid() == 0 ? ["--user=\(user)"] : []), log: "/dev/null")
+        let deadline = ContinuousClock.now + .seconds(120)
+        while (try? SQLSession(session.configuration)) == nil {
+            guard ContinuousClock.now < deadline else { throw CommandFailure("it does not answer at \(socket)") }
+            usleep(100_000)
+        }
+    }
+
     private static func service(of pid: pid_t) throws -> SystemService? {
         guard FileManager.default.fileExists(atPath: "/run/systemd/system") else { return nil }
         // The process is 0 for a service that does not exist.
         return try ["mariadb", "mysql", "mysqld"].first { try SystemService.property("MainPID", of: $0) == "\(pid)" }
             .map { try SystemService(name: $0) }
-    }
-}
-
-/// A service of systemd, with the sockets that start it: Debian's `mariadb.socket` takes the server's port at each boot.
-struct SystemService {
-    let name: String
-    let sockets: [String]
-
-    init(name: String) throws {
-        self.name = name
-        sockets = try Self.property("TriggeredBy", of: name).split(separator: " ").map(String.init)
-    }
-
-    func switchOff() throws { try ManagedServer.run("/bin/systemctl", ["disable", "--now", name] + sockets) }
-
-    func switchOn() throws {
-        try ManagedServer.run("/bin/systemctl", ["enable", name] + sockets)
-        try ManagedServer.run("/bin/systemctl", ["start", name])
-    }
-
-    static func property(_ property: String, of name: String) throws -> String {
-        try ManagedServer.run("/bin/systemctl", ["show", "-p", property, "--value", name])
-            .trimmingCharacters(in: .whitespacesAndNewlines)
     }
 }

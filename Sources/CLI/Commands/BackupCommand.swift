@@ -55,19 +55,27 @@ struct BackupCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(commandName: "list", abstract: "List the backups.")
 
         @OptionGroup var options: ConfigurationOptions
+        @OptionGroup var versions: BucketVersionOptions
         @Flag(help: "One JSON object a line.") var json = false
 
         func run() throws {
-            let catalog = try options.load().openCatalog()
-            let (copies, intervals) = try BackupCommand.explained {
-                (try catalog.copies(), try RestorableInterval.all(in: catalog))
+            let catalog = try options.load().openBackups(versionsUntil: versions.cutoff())
+            let inventory = try catalog.inventory()
+            let (copies, intervals) = (inventory.copies, try RestorableInterval.all(inventory, in: catalog))
+            defer {
+                for (id, reason) in inventory.unusable.sorted(by: <) {
+                    let text = "The backup \(id) cannot be restored: \(reason)"
+                    json ? FileHandle.standardError.write(Data((text + "\n").utf8)) : print(text)
+                }
             }
             let usable = intervals.flatMap { interval in interval.chain.copies.map { ($0.id, interval) } }
             if json {
                 for copy in copies { try ListedBackup(copy, usable.first { $0.0 == copy.id }?.1).printAsJSON() }
                 return
             }
-            guard !copies.isEmpty else { return print("there are no backups yet") }
+            if copies.isEmpty, inventory.unreadable.isEmpty {
+                return print("there are no backups yet" + catalog.recoveryHint)
+            }
             var table = TextTable(["ID (UTC)", "DATA MB", "STORED MB", "MARIADB", "MADE BY"], rightAligned: [1, 2])
             for copy in copies {
                 table.add([
@@ -78,12 +86,6 @@ struct BackupCommand: AsyncParsableCommand {
             for (index, interval) in intervals.reversed().enumerated() {
                 let moments = "\(Moment.show(interval.since)) until \(Moment.show(interval.until))"
                 print(index == 0 ? "\nYou can restore any moment since \(moments)" : "and any since \(moments)")
-            }
-            let lost = copies.map(\.id).filter { id in !usable.contains { $0.0 == id } }
-            if !lost.isEmpty {
-                print(
-                    "These backups cannot be restored, because a part of the log is missing: \(lost.joined(separator: ", ")). You can delete them"
-                )
             }
         }
     }
@@ -117,8 +119,7 @@ struct BackupCommand: AsyncParsableCommand {
         @Flag(help: "Print what was deleted as JSON.") var json = false
 
         func run() throws {
-            let catalog = try options.load().openCatalog()
-            try BackupCommand.explained { try catalog.delete(id, evenTheLast: yes) }
+            try options.load().openBackups().delete(id, evenTheLast: yes)
             if json { return try ["deleted": id].printAsJSON() }
             print("deleted \(id)")
         }
@@ -132,15 +133,14 @@ struct BackupCommand: AsyncParsableCommand {
         @OptionGroup var options: ConfigurationOptions
         @Option(
             help: ArgumentHelp(
-                "Where the scratch server goes; beside node.data_dir if not given.", valueName: "directory"))
+                "Where the scratch server goes; backup.check_dir if not given.", valueName: "directory"))
         var directory: PathArgument?
         @Flag(help: "Print the result as JSON, and nothing else.") var json = false
 
         func run() async throws {
             let configuration = try options.load()
-            let catalog = try configuration.openCatalog()
-            let parent = directory?.path ?? configuration.node.dataDirectory + ".check"
-            let server = ScratchServer(in: parent)
+            let catalog = try configuration.openBackups()
+            let server = try ScratchServer(in: directory?.path ?? configuration.backupCheckDirectory)
             defer { server.remove() }
             StandardErrorLog.bootstrap(level: .error, format: .text)
             let check = BackupCheck(
@@ -155,12 +155,18 @@ struct BackupCommand: AsyncParsableCommand {
             }
         }
     }
-
-    static func explained<T>(_ body: () throws -> T) throws -> T {
-        do { return try body() } catch { throw CommandFailure("\(error)") }
-    }
 }
 
-extension Configuration {
-    fileprivate func openCatalog() throws -> BackupCatalog { try BackupCommand.explained { try openBackups() } }
+/// Options that read the old versions of a versioned bucket.
+struct BucketVersionOptions: ParsableArguments {
+    @Flag(help: "In a versioned bucket: also read objects that a delete marker hides.") var includeDeleted = false
+    @Option(
+        help: ArgumentHelp(
+            "As --include-deleted, and ignore what the bucket received after this time.", valueName: "time"))
+    var storedBefore: String?
+
+    func cutoff() throws -> Date? {
+        try storedBefore.map { try Moment.read($0, option: "--stored-before") }
+            ?? (includeDeleted ? .distantFuture : nil)
+    }
 }

@@ -26,11 +26,16 @@ struct CertIssueCommand: ParsableCommand {
     @OptionGroup var options: ConfigurationOptions
     @Argument(help: "The node's node.id.") var node: String
     @Option(help: "A host name or address of the node; may be given several times.") var address: [String] = []
+    @Flag(help: "For this node's own certificate: drop the names that --address does not repeat.") var replaceNames =
+        false
     @Option(help: "Where to put ca.pem, node.pem and node.key.") var out: String?
     @Option(help: "For how many days the certificate is valid.") var days = CertificateAuthority.nodeDays
     @Flag(help: "Replace files that exist.") var force = false
 
     func validate() throws {
+        if let wrong = address.first(where: { !CertificateDetails.isHost($0) }) {
+            throw ValidationError("--address \(wrong) is not one host name or IP address; leave out any port")
+        }
         guard (1...CertificateAuthority.authorityDays).contains(days) else {
             throw ValidationError(
                 "--days \(days) is not possible: give a number from 1 to \(CertificateAuthority.authorityDays)")
@@ -44,7 +49,10 @@ struct CertIssueCommand: ParsableCommand {
         let target = isOwn ? files : TLSFiles(folder: out ?? files.issued + "/" + node)
         let authority = try AuthorityFiles(files).load()
         do {
-            let hosts = address.isEmpty && isOwn ? CertificateHosts.own(configuration) : address
+            let hosts = isOwn && !replaceNames ? CertificateHosts.own(configuration, adding: address) : address
+            guard hosts.count < CertificateRequest.hostsMax else {
+                throw CommandFailure("a certificate with \(hosts.count) names could not be renewed; use a wildcard")
+            }
             let issued = try authority.issue(node: node, hosts: hosts, days: days)
             if !force {
                 let paths = [target.certificate, target.privateKey] + (isOwn ? [] : [target.ca])

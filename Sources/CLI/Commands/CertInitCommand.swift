@@ -39,6 +39,11 @@ struct CertInitCommand: ParsableCommand {
             try writeOwn(node, files, replacing: force)
         } catch let error as SecurityError { throw CommandFailure(error) }
         print("keep a copy of \(files.caKey) in a safe place, and do not give it to anybody")
+        if configuration.hasLog {
+            return print(
+                "next: run `wolfscale cert issue NODE` here for each other member, copy its files there, and only then restart the "
+                    + "agents. Do not run `cert init` on another host")
+        }
         print(
             "next: `wolfscale start --bootstrap` here; for each other node `wolfscale cert token`, or `wolfscale cert issue`"
         )
@@ -68,7 +73,7 @@ struct CertInitCommand: ParsableCommand {
         } catch let error as SecurityError { throw CommandFailure(error) }
         print("next: copy \(files.ca) to every node, then give every node a certificate of the new CA:")
         print(
-            "  wolfscale cert issue NODE --force, also for \(configuration.node.id); then take the old CA out of \(files.ca)"
+            "  run `wolfscale cert renew` on each, also on \(configuration.node.id); then take the old CA out of \(files.ca)"
         )
     }
 }

@@ -30,7 +30,7 @@ struct CertShowCommand: ParsableCommand {
 /// What lies in the files of `[tls]`.
 struct CertificateReport: Encodable {
     struct Entry: Encodable {
-        /// `authority` or `node`.
+        /// `authority`, `node`, `api`, `proxy` or `relay`.
         var kind: String
         var file: String
         /// The node's name; nil for an authority.
@@ -68,17 +68,21 @@ struct CertificateReport: Encodable {
     init(_ configuration: Configuration, now: Date = Date()) {
         let files = configuration.tlsFiles
         hasAuthorityKey = FileManager.default.fileExists(atPath: files.caKey)
-        for (kind, path) in [("authority", files.ca), ("node", files.certificate)] {
+        let paths = [
+            ("authority", files.ca), ("node", files.certificate), ("api", configuration.api.tlsCertificate),
+            ("proxy", configuration.proxy.tlsCertificate), ("relay", configuration.relay.tlsCertificate),
+        ]
+        for case (let kind, let path?) in paths {
             guard FileManager.default.fileExists(atPath: path) else { continue }
             do {
-                let text = try String(contentsOfFile: path, encoding: .utf8)
+                let text = String(decoding: try Data(contentsOf: URL(filePath: path)), as: UTF8.self)
                 certificates += try CertificateDetails.all(inPEM: text).map { Entry($0, kind, path, now) }
             } catch { problem = "\(path): \(error)" }
         }
         guard problem == nil else { return }
         guard configuration.usesTLS else {
             problem =
-                certificates.isEmpty
+                !certificates.contains { $0.kind == "authority" }
                 ? "there are no certificates in \(files.folder); `wolfscale cert init` makes the first"
                 : "this node has no certificate; `wolfscale cert issue \(configuration.node.id)` makes one where the CA's key is"
             return

@@ -1,7 +1,6 @@
 import ArgumentParser
 import Foundation
 import Glibc
-import Keeper
 import NodeRuntime
 
 struct InitCommand: ParsableCommand {
@@ -9,11 +8,11 @@ struct InitCommand: ParsableCommand {
         commandName: "init", abstract: "Write a commented configuration file, and a token for the HTTP API beside it.",
         discussion: """
             With --adopt, the data of a MariaDB server on this host becomes the beginning of a new cluster. The files are moved, not \
-            copied, and the server's settings are kept. Run it as root.
+            copied. The command first lists everything that will differ from the running server, and asks. Run it as root.
             """)
 
-    @Option(name: .long, help: "This node's name, unique in the cluster.")
-    var nodeId: String
+    @Option(name: .long, help: "This node's name, unique in the cluster; the host name if not given.")
+    var nodeId: String?
 
     @Option(name: .long, help: "The file to write.")
     var output = "wolfscale.toml"
@@ -42,7 +41,7 @@ struct InitCommand: ParsableCommand {
     func run() throws {
         let server = try adopt.map { try ExistingServer(on: $0, socket: socket) }
         if dryRun, server == nil { throw CommandFailure("--dry-run needs --adopt DIRECTORY") }
-        let token = tokenPath
+        let nodeId = nodeId ?? String(ProcessInfo.processInfo.hostName.prefix { $0 != "." })
         if !force, !dryRun {
             guard !FileManager.default.fileExists(atPath: output) else {
                 throw CommandFailure("\(output) exists; --force overwrites it, --output writes elsewhere")
@@ -54,25 +53,29 @@ struct InitCommand: ParsableCommand {
             "database.host": .text("localhost"), "database.port": .integer(3306), "database.user": .text("wolfscale"),
             "database.password": .text(try Self.randomText()), "database.database": .text("myapp"),
             "cluster.peers": .list([]), "api.bind_address": .text("0.0.0.0:8080"),
-            "api.token_file": .text(URL(fileURLWithPath: token).lastPathComponent),
+            "api.token_file": .text(URL(fileURLWithPath: tokenPath).lastPathComponent),
             "proxy.bind_address": .text("0.0.0.0:8007"),
         ]
         // The commands send the token of api.token_file.
         values["api.loopback_role"] = .text("monitor")
         values["api.enabled"] = .boolean(true)
         values["proxy.enabled"] = .boolean(true)
-        if let server { try keep(server, in: &values) }
-        let text = ConfigurationTemplate.render(values)
-        let configuration: Configuration
-        do { configuration = try ConfigurationReader.read(text: text, file: output) } catch {
+        for setting in Setting.all where setting.name == "bind_address" {
+            if let address = ProcessInfo.processInfo.environment[setting.variable] {
+                values[setting.key] = .text(address)
+            }
+        }
+        do { _ = try ConfigurationReader.read(text: ConfigurationTemplate.render(values), file: output) } catch {
             throw CommandFailure(error.description)
         }
-        let adoption = server.map { Adoption(server: $0, configuration: configuration, owner: agentUser) }
-        if let adoption {
-            try explain(adoption)
-            if dryRun { return }
-            try confirm()
-        }
+        if let server { return try adopt(server, &values) }
+        try write(values)
+        print("database.password must be the same on every member: copy the first member's to the others")
+        print("next: look through \(output), then `wolfscale validate --config \(output)`")
+    }
+
+    private func write(_ values: [String: SettingValue]) throws {
+        let (text, token) = (ConfigurationTemplate.render(values), tokenPath)
         // The password stands in it.
         try DurableFile.write(text, to: output, mode: 0o640, replacing: force)
         print("wrote \(output)")
@@ -83,52 +86,35 @@ struct InitCommand: ParsableCommand {
             print("wrote \(token), the HTTP API's token; members of one cluster need no common one")
         }
         for path in [output, token] { DurableFile.giveToOwnerOfFolder(path) }
-        if let adoption { return try finish(adoption) }
-        print("database.password must be the same on every member: copy the first member's to the others")
-        print("next: look through \(output), then `wolfscale validate --config \(output)`")
     }
 
-    // MARK: Taking over a server
-
-    /// Its address, its schema and its settings stay as clients know them.
-    private func keep(_ server: ExistingServer, in values: inout [String: SettingValue]) throws {
-        let address = try server.address()
-        values["database.host"] = .text(address.host)
-        values["database.port"] = .integer(address.port)
-        let schemas = try server.schemas()
-        values["database.database"] = schemas.count == 1 ? .text(schemas[0]) : nil
-        values["database.server_options"] = .list(try server.settings())
-    }
-
-    private func explain(_ adoption: Adoption) throws {
-        print("This command will:")
-        for line in try adoption.describe() { print("- \(line)") }
-        let obstacles = try adoption.obstacles()
-        guard !obstacles.isEmpty else { return }
-        throw CommandFailure("this is in the way:\n" + obstacles.map { "- \($0)" }.joined(separator: "\n"))
-    }
-
-    private func confirm() throws {
-        if yes { return }
-        print("Type yes to stop the server now: ", terminator: "")
-        guard readLine() == "yes" else { throw CommandFailure("nothing was done") }
-    }
-
-    /// Starts the agent at once where it is installed as a service: writes pause until it runs.
-    private func finish(_ adoption: Adoption) throws {
-        if let service = try adoption.run() { print("switched the service \(service) off") }
-        print("the data is in \(adoption.configuration.node.dataDirectory)/mariadb")
-        let hasUnit = ["/etc/systemd/system", "/usr/lib/systemd/system", "/lib/systemd/system"].contains {
-            FileManager.default.fileExists(atPath: $0 + "/wolfscale.service")
+    private func adopt(_ server: ExistingServer, _ values: inout [String: SettingValue]) throws {
+        func list(_ title: String, _ lines: [String]) {
+            if !lines.isEmpty { print(([title] + lines).joined(separator: "\n- ") + "\n") }
         }
-        if hasUnit, FileManager.default.fileExists(atPath: "/run/systemd/system") {
-            try ManagedServer.run("/bin/systemctl", ["enable", "--now", "wolfscale"])
-            return print("the agent runs; see `wolfscale status`")
+        var adoption = try Adoption(server, values: &values, file: output, owner: agentUser)
+        list("This command will:", try adoption.describe())
+        let comparison = try adoption.compare(values: &values)
+        list("The agent changes these settings, for replication and for its own connections:", comparison.agentChanges)
+        list("Applications may notice these differences:", try comparison.clientChanges())
+        print("A trial server equals the running one in its other variables, plugins and addresses.")
+        if dryRun { return }
+        if !yes {
+            print("Type yes to accept this and stop the server now: ", terminator: "")
+            guard readLine() == "yes" else { throw CommandFailure("nothing was done") }
         }
-        print("now start the agent: wolfscale start --config \(output)")
+        let previous = FileManager.default.contents(atPath: output)
+        try write(values)
+        do { try adoption.run(comparison) } catch {
+            // With this file, the service would start at the next boot.
+            try? previous.map { try DurableFile.write(Array($0), to: output, mode: 0o640) }
+                ?? DurableFile.remove(output)
+            DurableFile.giveToOwnerOfFolder(output)
+            throw error
+        }
     }
 
-    private var agentUser: String? { owner ?? (getpwnam("wolfscale") == nil ? nil : "wolfscale") }
+    private var agentUser: String? { owner ?? (getpwnam(SystemUser.service) == nil ? nil : SystemUser.service) }
 
     private var tokenPath: String {
         URL(fileURLWithPath: output).deletingPathExtension().appendingPathExtension("token").relativePath

@@ -1,4 +1,3 @@
-import API
 import Agent
 import Backups
 import ClusterCore
@@ -7,6 +6,7 @@ import Keeper
 import MariaDBClient
 import NodeRuntime
 import Probes
+import ReplicatedLog
 import WANLink
 
 /// Whether this machine has what the configuration asks for. Changes nothing.
@@ -17,9 +17,10 @@ struct MachineChecks {
 
     func run() -> [Check] {
         let holder = AgentLock.holder(dataDirectory: configuration.node.dataDirectory)
-        return configuration.warnings.map { Check("configuration", .warning, $0) } + [dataDirectory(holder)] + secrets()
-            + TLSChecks(configuration).run() + APIChecks(configuration).run() + nodePorts(holder) + database()
-            + rights()
+        var checks = configuration.mistakes.map { Check("configuration", .failed, $0) }
+        checks += configuration.warnings.map { Check("configuration", .warning, $0) }
+        checks += [dataDirectory(holder)] + (holder == .unreadable ? [] : identity())
+        return checks + CredentialChecks(configuration: configuration).run() + nodePorts(holder) + database() + rights()
     }
 
     /// What `wolfscale proxy` needs: its secrets, and its ports.
@@ -28,7 +29,8 @@ struct MachineChecks {
             ("proxy.bind_address", PeerAddress(configuration.proxy.bindAddress)),
             ("api.bind_address", configuration.standaloneAPI),
         ]
-        return secrets() + ports(.free, addresses.compactMap { key, address in address.map { (key, $0) } })
+        return CredentialChecks(configuration: configuration).run()
+            + ports(.free, addresses.compactMap { key, address in address.map { (key, $0) } })
     }
 
     private func dataDirectory(_ holder: AgentLock.State) -> Check {
@@ -52,19 +54,14 @@ struct MachineChecks {
         return Check("data_dir", .ok, existing.path == path ? "\(path) is writable" : "\(path) will be created")
     }
 
-    private func secrets() -> [Check] {
-        var checks: [Check] = []
-        do { _ = try configuration.databasePassword() } catch {
-            checks.append(Check("database.password_file", .failed, error.description))
+    private func identity() -> [Check] {
+        Check.failure("data_dir") {
+            try DataDirectory.check(configuration.node.dataDirectory)
+            guard configuration.hasLog,
+                let known = try StoredLog.metadata(in: configuration.node.dataDirectory + "/wal")
+            else { return }
+            try configuration.check(known.identity)
         }
-        do { _ = try configuration.apiToken() } catch {
-            checks.append(Check("api.token_file", .failed, error.description))
-        }
-        for path in [configuration.database.passwordFile, configuration.api.tokenFile].compactMap({ $0 }) {
-            guard let mode = AgentLock.mode(of: path), mode & 0o077 != 0 else { continue }
-            checks.append(Check("permissions", .warning, "\(path) can be read by others; chmod 600 \(path)"))
-        }
-        return checks
     }
 
     private func nodePorts(_ holder: AgentLock.State) -> [Check] {
@@ -76,9 +73,9 @@ struct MachineChecks {
             wanted.append(("proxy.bind_address", address))
         }
         if configuration.database.managed, configuration.node.role.hasDatabase {
-            wanted.append(
-                ("database.port", PeerAddress(host: configuration.database.host, port: configuration.database.port)))
+            wanted += configuration.databaseAddresses.map { ("database.port", $0) }
         }
+        if let address = PeerAddress(configuration.relay.bindAddress) { wanted.append(("relay.bind_address", address)) }
         return ports(holder, wanted)
     }
 
@@ -86,13 +83,15 @@ struct MachineChecks {
         var checks: [Check] = []
         for (index, one) in wanted.enumerated() where one.address.port != 0 {
             if let other = wanted[..<index].first(where: {
-                $0.address.port == one.address.port && overlap($0.address, one.address)
+                $0.key != one.key && $0.address.port == one.address.port && overlap($0.address, one.address)
             }) {
                 checks.append(Check("ports", .failed, "\(one.key) and \(other.key) both take port \(one.address.port)"))
                 continue
             }
-            if holder == .held { continue }
-            switch PortProbe.tryBinding(one.address) {
+            // The port may be this node's own. A wrong host is still found.
+            let isRunning = holder == .held || (one.key == "database.port" && isServerRunning)
+            switch PortProbe.tryBinding(isRunning ? PeerAddress(host: one.address.host, port: 0) : one.address) {
+            case .free where isRunning: break
             case .free: checks.append(Check("ports", .ok, "\(one.key): \(one.address) is free"))
             case .taken(let reason):
                 checks.append(Check("ports", .failed, "\(one.key): cannot listen on \(one.address): \(reason)"))
@@ -100,6 +99,9 @@ struct MachineChecks {
         }
         return checks
     }
+
+    private var paths: ServerPaths { ServerPaths(dataDirectory: configuration.node.dataDirectory) }
+    private var isServerRunning: Bool { ServerProcess.isRunning(pidFile: paths.pidFile, marker: paths.marker) }
 
     private func overlap(_ a: PeerAddress, _ b: PeerAddress) -> Bool {
         a.host == b.host || a.isWildcard || b.isWildcard || (a.isLoopback && b.isLoopback)
@@ -109,7 +111,7 @@ struct MachineChecks {
         guard configuration.replication.mode == .quorum else { return [] }
         let administration: SQLConfiguration
         do { administration = try configuration.attachedAdministration() } catch {
-            // `secrets` has said it.
+            // `CredentialChecks` reports it.
             return []
         }
         var checks: [Check] = []
@@ -142,7 +144,6 @@ struct MachineChecks {
     /// Only a server that runs can tell, and only to the agent's account.
     private func rights() -> [Check] {
         guard configuration.node.role.hasDatabase, configuration.replication.mode == .quorum else { return [] }
-        let paths = ServerPaths(dataDirectory: configuration.node.dataDirectory)
         let isManaged = configuration.database.managed
         guard !isManaged || FileManager.default.isReadableFile(atPath: paths.run + "/agent-password") else { return [] }
         do {
@@ -155,99 +156,36 @@ struct MachineChecks {
         } catch { return [] }
     }
 
+    private func serverOptions(_ server: String) -> [Check] {
+        // The options of plugins from `INSTALL SONAME` are known only together with the data.
+        let plugins =
+            isServerRunning ? try? DatabaseProbe.plugins(SQLSession(RestoredServer(paths: paths).login())) : nil
+        let options = configuration.database.serverOptions + (plugins ?? []).map { "plugin_load_add=\($0)" }
+        guard let reason = ServerProgram.refusal(of: options, by: server) else { return [] }
+        let text = "the database does not start with these database.server_options: \(reason). Correct the option"
+        guard plugins == nil, FileManager.default.fileExists(atPath: paths.data), reason.contains("unknown") else {
+            return [Check("server_options", .failed, text)]
+        }
+        return [Check("server_options", .warning, text + ", unless it is one of a plugin from INSTALL SONAME")]
+    }
+
     private func database() -> [Check] {
         guard configuration.node.role.hasDatabase else { return [] }
         guard configuration.database.managed else { return attachedDatabase() }
         var checks: [Check] = []
         if let server = ServerProgram.find("mariadbd") {
-            checks.append(ServerProgram.check(server))
-            if let reason = ServerProgram.refusal(of: configuration.database.serverOptions, by: server) {
-                checks.append(
-                    Check(
-                        "server_options", .warning,
-                        "the database may not start again with these database.server_options: \(reason). Correct the option, unless it is "
-                            + "one of a plugin that was installed with INSTALL SONAME"))
-            }
+            checks += [ServerProgram.check(server)] + serverOptions(server)
         } else {
             checks.append(Check("mariadbd", .failed, "mariadbd is not installed (Debian: apt install mariadb-server)"))
+        }
+        if let socket = configuration.database.socket, socket != paths.socket,
+            let problem = ManagedServer.folderProblem(ofSocket: socket)
+        {
+            checks.append(Check("database.socket", .warning, "database.socket is ignored: \(problem)"))
         }
         if ServerProgram.find("mariadb-install-db") == nil {
             checks.append(
                 Check("mariadb-install-db", .failed, "mariadb-install-db is not installed (Debian: mariadb-server)"))
-        }
-        return checks
-    }
-}
-
-/// Whether the HTTP API's certificate and tokens can be used.
-struct APIChecks {
-    let configuration: Configuration
-
-    init(_ configuration: Configuration) { self.configuration = configuration }
-
-    func run() -> [Check] {
-        guard configuration.api.enabled else { return [] }
-        return certificate() + trust() + tokens()
-    }
-
-    private func certificate() -> [Check] {
-        if let problem = configuration.apiCertificateProblem { return [Check("api.tls", .failed, problem)] }
-        guard let files = configuration.apiCertificate else { return [] }
-        var checks: [Check] = []
-        do {
-            _ = try APISecurity(certificate: files.certificate, privateKey: files.privateKey)
-            checks.append(Check("api.tls", .ok, "the HTTP API speaks TLS with \(files.certificate)"))
-        } catch { checks.append(Check("api.tls", .failed, "api.tls: \(error.description)")) }
-        if let path = configuration.api.tlsPrivateKey, let mode = AgentLock.mode(of: path), mode & 0o077 != 0 {
-            checks.append(Check("permissions", .warning, "\(path) can be read by others; chmod 600 \(path)"))
-        }
-        return checks
-    }
-
-    private func trust() -> [Check] {
-        do {
-            _ = try APITrust(configuration.apiTrust)
-            return []
-        } catch { return [Check("api.tls_ca", .failed, "api.tls_ca: \(error.description)")] }
-    }
-
-    private func tokens() -> [Check] {
-        let file = APITokenFile(dataDirectory: configuration.node.dataDirectory)
-        do {
-            _ = try file.read()
-            return []
-        } catch { return [Check("api.tokens", .failed, error.description)] }
-    }
-}
-
-/// Whether the certificates that the configuration asks for can be used.
-struct TLSChecks {
-    let configuration: Configuration
-    var now = Date()
-
-    init(_ configuration: Configuration, now: Date = Date()) {
-        self.configuration = configuration
-        self.now = now
-    }
-
-    func run() -> [Check] {
-        if let problem = configuration.bindingProblem {
-            return [Check("node.bind_address", .failed, "node.bind_address: \(problem)")]
-        }
-        guard configuration.usesTLS else { return [] }
-        let files = configuration.tlsFiles
-        var checks: [Check] = []
-        do {
-            let material = try TLSLoader.load(files, node: configuration.node.id, now: now)
-            let left = material.certificate.daysLeft(at: now)
-            let text = "the members talk TLS; the certificate of \(configuration.node.id) ends in \(left) days"
-            checks.append(
-                CertificateExpiry.warning(material, now: now).map { Check("tls", .warning, $0) }
-                    ?? Check("tls", .ok, text))
-        } catch { checks.append(Check("tls", .failed, error.description)) }
-        for path in [files.privateKey, files.caKey] {
-            guard let mode = AgentLock.mode(of: path), mode & 0o077 != 0 else { continue }
-            checks.append(Check("permissions", .warning, "\(path) can be read by others; chmod 600 \(path)"))
         }
         return checks
     }

@@ -1,4 +1,5 @@
 import APIModel
+import Backups
 import ClusterCore
 import Foundation
 import NodeRuntime
@@ -63,14 +64,36 @@ struct ProductionChecks {
     }
 
     private func backups() -> [Check] {
-        guard configuration.node.role.hasDatabase, configuration.replication.mode == .quorum else { return [] }
+        guard configuration.node.role.hasDatabase else { return [] }
+        guard configuration.replication.mode == .quorum else {
+            return [Check("backups", .warning, "a Galera bridge makes no backups: back up a node with mariadb-backup")]
+        }
         guard let destination = configuration.backup.destination else {
-            return [Check("backups", .warning, "there are no backups: set backup.destination")]
+            return [Check("backups", .warning, "there are no backups: set backup.destination on all hosts")]
         }
         guard configuration.backup.encryptionKeyFile != nil || configuration.node.encryptionKeyFile != nil else {
-            return [Check("backups", .warning, "backups are not encrypted: set backup.encryption_key_file")]
+            let text =
+                "backups are not encrypted: set backup.encryption_key_file. Make the key once with `openssl rand -hex 32`, and "
+                + "copy it to all hosts"
+            return [Check("backups", .warning, text)] + bucket()
         }
-        return [Check("backups", .ok, "backups go to \(destination); keep a copy of their key elsewhere")]
+        return [Check("backups", .ok, "backups go to \(destination); keep a copy of their key elsewhere")] + bucket()
+    }
+
+    private func bucket() -> [Check] {
+        // `CredentialChecks` reports a destination that cannot be opened.
+        guard let catalog = try? configuration.openBackups() else { return [] }
+        let page = "see /usr/share/doc/wolfscale/docs/backup.md"
+        do {
+            guard try catalog.keepsDeletedObjects() else { return [] }
+            let text =
+                "the bucket is versioned, so pruning frees no space: add a lifecycle rule for noncurrent versions; \(page)"
+            return [Check("bucket", .warning, text)]
+        } catch {
+            return [
+                Check("bucket", .warning, "cannot check whether the bucket needs a lifecycle rule (\(error)); \(page)")
+            ]
+        }
     }
 
     private func authority() -> [Check] {

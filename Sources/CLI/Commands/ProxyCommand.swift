@@ -8,7 +8,8 @@ struct ProxyCommand: AsyncParsableCommand {
         commandName: "proxy", abstract: "Run a MySQL proxy without a database of its own.",
         discussion: """
             It learns the cluster from the members named in proxy.members (their HTTP APIs) and sends writes to the leader and reads \
-            to a healthy follower. Its configuration is a file of its own: `topologies/standard-ha/proxy.toml` is an example.
+            to a healthy follower. `topologies/standard-ha/proxy.toml` is an example of its configuration. With a node's file, it \
+            asks that node and the hosts of cluster.peers.
             """)
 
     @OptionGroup var options: ConfigurationOptions

@@ -6,6 +6,7 @@ import Foundation
 import Logging
 import MariaDBClient
 import NodeRuntime
+import Synchronization
 
 struct RestoreCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
@@ -31,10 +32,12 @@ struct RestoreCommand: AsyncParsableCommand {
     var to: String?
     @Option(help: ArgumentHelp("The last transaction to restore, as 0-1-42.", valueName: "gtid"))
     var toGtid: String?
+    @Flag(help: "If the end of the stored log is missing, restore as far as possible.") var allowIncomplete = false
+    @OptionGroup var versions: BucketVersionOptions
     @OptionGroup var tables: TableRestoreOptions
     @Option(
         help: ArgumentHelp(
-            "Where the new node goes, or the scratch server for --table; node.data_dir or a folder beside it if not given.",
+            "Where the new node goes, or the scratch server for --table; node.data_dir or backup.check_dir if not given.",
             valueName: "directory"))
     var dataDir: PathArgument?
     @Option(help: ArgumentHelp("The key of the backups; backup.encryption_key_file if not given.", valueName: "file"))
@@ -43,7 +46,8 @@ struct RestoreCommand: AsyncParsableCommand {
         false
 
     func run() async throws {
-        let target = try RestoreTarget(to: to, gtid: toGtid)
+        var target = try RestoreTarget(to: to, gtid: toGtid)
+        if allowIncomplete, target == .latest { target = .latestAvailable }
         if let request = try tables.request(options) {
             if inspect {
                 throw CommandFailure("--inspect starts a server for all data; leave out --table and --schema")
@@ -88,13 +92,20 @@ struct RestoreCommand: AsyncParsableCommand {
             say("everything is there. Ask the server: mariadb -S \(paths.socket)\nCtrl-C ends it")
         }
         defer { ready.cancel() }
-        try await runAgent(configuration: configuration, mode: .resume)
+        try await runAgent(configuration: configuration, mode: .resume, stopsOnHangup: true)
     }
 
-    private func catalog(for configuration: Configuration) throws(CommandFailure) -> BackupCatalog {
-        do {
-            return try configuration.openBackups(at: from?.path, keyFile: keyFile?.path)
-        } catch { throw CommandFailure("\(error)") }
+    private func catalog(for configuration: Configuration) throws -> BackupCatalog {
+        let keys = KeyRing(configuration, backupKeyFile: keyFile?.path)
+        var catalog = try configuration.openBackups(at: from?.path, keys: keys, versionsUntil: versions.cutoff())
+        guard try !keys.backupKeys().isEmpty else { return catalog }
+        let hasWarned = Atomic(false)
+        catalog.onPlainObject {
+            guard !hasWarned.exchange(true, ordering: .relaxed) else { return }
+            let text = "warning: the destination has unencrypted backups, whose origin the key cannot confirm\n"
+            FileHandle.standardError.write(Data(text.utf8))
+        }
+        return catalog
     }
 
     /// At once, also where the output is not a terminal.

@@ -62,7 +62,7 @@ struct TableRestoreOptions: ParsableArguments {
             let point = try await backup.point(configuration, say)
             let moment = point.moment(backup.target)
             say("restoring what was there at \(moment)")
-            let server = ScratchServer(in: directory ?? configuration.node.dataDirectory + ".restore")
+            let server = try ScratchServer(in: directory ?? configuration.backupCheckDirectory)
             server.whenInterrupted {
                 restore.undo()
                 login.end()

@@ -19,9 +19,10 @@ struct ValidateCommand: AsyncParsableCommand {
         do {
             let configuration = try ConfigurationReader.read(path: path, for: proxy ? .proxy : .node)
             checks =
-                [Check("configuration", .ok, "\(path) is correct")]
+                (configuration.mistakes.isEmpty ? [Check("configuration", .ok, "\(path) is correct")] : [])
                 + configuration.notices.map { Check("configuration", .warning, $0) }
-                + (proxy
+            checks +=
+                (proxy
                     ? MachineChecks(configuration).runForProxy()
                     : MachineChecks(configuration).run() + GaleraChecks(configuration).run())
             if production, !proxy { checks += await ProductionChecks(configuration).run() }

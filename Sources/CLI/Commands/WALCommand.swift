@@ -26,7 +26,7 @@ struct WALCommand: AsyncParsableCommand {
             guard FileManager.default.fileExists(atPath: directory) else {
                 throw CommandFailure("\(directory) does not exist: this node has not been started yet")
             }
-            let cipher = LogCipher(secrets: try configuration.logSecrets())
+            let cipher = try KeyRing(configuration).logCipher()
             let inspector = LogInspector(directory: directory, cipher: cipher)
             if let find { return try StatementSearch(find).run(inspector, json: json) }
             var table = TextTable(

@@ -26,7 +26,7 @@ struct ClusterLogin {
         } else {
             let session = try SQLSession(login)
             defer { session.close() }
-            guard try session.query("SELECT @@read_only").scalar == "0" else {
+            guard try session.query("SELECT \(SQLSession.isReadOnly)").scalar == "0" else {
                 throw CommandFailure(
                     "this host does not lead, and has no proxy. Run the command on the leader's host, or set proxy.enabled = true"
                 )

@@ -1,5 +1,6 @@
 import API
 import Agent
+import Cryptography
 import Foundation
 import NIOCore
 import NIOHTTP1
@@ -24,7 +25,7 @@ struct LocalAPI: Sendable {
                 "this command asks the agent by HTTP, which api.enabled = false in \(file) switches off")
         }
         base = (configuration.apiCertificate == nil ? "http://" : "https://") + "\(address)"
-        do throws(APISecurity.Failure) {
+        do throws(CertificateFailure) {
             let trust = configuration.apiCertificate == nil ? nil : try APITrust(configuration.localAPITrust)
             caller = APICaller(trust: trust, connectTimeout: .seconds(10))
         } catch { throw CommandFailure("the agent's HTTPS can't be checked: \(error.description)") }

@@ -33,9 +33,10 @@ extension BridgeDriver {
         for endpoint in open {
             let rows = try await endpoint.control.query("SELECT CONCAT(db, '.', name), status FROM mysql.event").rows
             // Asked now: the node may have been made writable, or fenced, since the last probe.
-            let state = try await endpoint.control.query("SELECT @@GLOBAL.event_scheduler, @@GLOBAL.read_only").rows
+            let state = try await endpoint.control.query("SELECT @@GLOBAL.event_scheduler, \(SQLSession.isReadOnly)")
+                .rows
                 .first
-            guard let state, state[1] == "0" || state[1] == "OFF" else { return }
+            guard let state, state[1] == "0" else { return }
             let pairs = rows.compactMap { row in row[0].flatMap { name in row[1].map { (name, $0) } } }
             nodes.append(
                 SiteEvents.Node(

@@ -124,10 +124,10 @@ final class NodeWatchdog {
               SET superseded = EXISTS (SELECT 1 \(running) AND \(issueTime) > '\(clock)');
               IF \(fences) AND superseded IS NOT TRUE THEN
                 SET GLOBAL read_only = ON;
-                IF NOT @@GLOBAL.read_only THEN
+                IF NOT \(SQLSession.isReadOnly) THEN
                   SET rejects = @@GLOBAL.wsrep_reject_queries;
                   SET GLOBAL wsrep_reject_queries = ALL_KILL;
-                  REPEAT SET GLOBAL read_only = ON; DO SLEEP(0.05); UNTIL @@GLOBAL.read_only END REPEAT;
+                  REPEAT SET GLOBAL read_only = ON; DO SLEEP(0.05); UNTIL \(SQLSession.isReadOnly) END REPEAT;
                   SET GLOBAL wsrep_reject_queries = rejects;
                 END IF;
                 SET GLOBAL event_scheduler = OFF;

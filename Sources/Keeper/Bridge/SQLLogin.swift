@@ -48,6 +48,10 @@ package struct SQLLogin: Sendable {
             // A firewall may have dropped the connection. Finding the start in a large file takes a while.
             silenceMax: .seconds(60), connectTimeout: .seconds(3), logger: logger)
         source.tls = tls?.capture
+        // Like libmariadb, each connection reads the authorities again.
+        if let tls, tls.sql.authorities != nil {
+            source.tls = (try? TLSContext(nil, trusting: tls.capture.trust, from: .v12)) ?? tls.capture
+        }
         return source
     }
 }

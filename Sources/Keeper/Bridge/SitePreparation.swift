@@ -54,7 +54,7 @@ package struct SitePreparation {
             try set(index, node, domain: domain, serverID: serverID)
         }
         // Only a session that writes counts; the agent closes the site that is fed.
-        let isWritable = try nodes[0].session.query("SELECT @@read_only + 0").scalar == "0"
+        let isWritable = try nodes[0].session.query("SELECT \(SQLSession.isReadOnly)").scalar == "0"
         if isWritable { try align(nodes[0], domain: domain) }
         let restarts = nodes.filter { node in
             GaleraSetting.lacking(node.settings).contains { !$0.isDynamic }

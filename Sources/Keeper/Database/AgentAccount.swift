@@ -31,7 +31,7 @@ package struct AgentAccount: Sendable {
     ///
     /// Plugins that check passwords refuse one that was used before (`password_reuse_check`), and the server refuses a hash in their
     /// presence unless `strict_password_validation` is off.
-    var statements: [String] {
+    package var statements: [String] {
         [
             "SET SESSION sql_log_bin = 0",
             "SET @strict = @@GLOBAL.strict_password_validation", "SET GLOBAL strict_password_validation = OFF",

@@ -39,12 +39,7 @@ package struct DataDirectoryInstaller {
     }
 
     static func lasting(_ lines: [String]) -> [String] {
-        lines.filter { line in
-            var name = line.prefix { $0 != "=" }.trimmingCharacters(in: .whitespaces).replacingOccurrences(
-                of: "-", with: "_")
-            if name.hasPrefix("loose_") { name = String(name.dropFirst("loose_".count)) }
-            return lasting.contains { name.hasPrefix($0) }
-        }.map { "--" + $0 }
+        lines.map(OptionLine.init(_:)).filter { lasting.contains(where: $0.name.hasPrefix) }.map(\.argument)
     }
 
     /// `SYSTEM` and offsets as `+01:00` need no tables.

@@ -48,11 +48,7 @@ package struct DatabaseAssembly {
         guard !database.managed else {
             let paths = ServerPaths(dataDirectory: configuration.node.dataDirectory)
             return ManagedServer(
-                options: ServerOptions(
-                    paths: paths, number: number,
-                    host: database.host,
-                    port: database.port, extra: database.serverOptions, user: geteuid() == 0 ? "root" : nil,
-                    takesProxyHeaders: configuration.proxy.enabled),
+                options: ServerOptions(configuration, number: number, user: geteuid() == 0 ? "root" : nil),
                 account: try AgentAccount.load(paths), application: database.user, logger: logger, threads: threads)
         }
         guard let server = try attachedServer(number: number) else {

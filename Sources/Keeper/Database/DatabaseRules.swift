@@ -126,6 +126,11 @@ package enum DatabaseRules {
         return common + [Setting(name: "server_id", value: "\(serverID)")] + own
     }
 
+    /// The value that the agent sets on a leader in place of `value`; nil if it leaves the variable alone.
+    package static func correction(of name: String, _ value: String) -> String? {
+        (common + ofPrimary).first { $0.name == name && !$0.isMet(by: value) }?.value
+    }
+
     /// Every variable that matters to one role or the other.
     static let names: [String] = (common + ofPrimary + ofReplica).map(\.name) + ["server_id"]
 

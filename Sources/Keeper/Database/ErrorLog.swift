@@ -1,4 +1,6 @@
 import Foundation
+import Glibc
+import NodeRuntime
 import Synchronization
 
 /// Follows a server's error log, the only place where MariaDB reports damage that a client or a background thread ran into.
@@ -12,6 +14,7 @@ package final class ErrorLog: Sendable {
     }
 
     private struct Cursor {
+        var inode: ino_t?
         var offset: UInt64?
         /// False during crash recovery, which reports torn pages that it then repairs.
         var isServing = false
@@ -28,26 +31,39 @@ package final class ErrorLog: Sendable {
     /// What the server has reported since the last call. The first call covers its last run. Blocks.
     func readFindings() -> [Finding] {
         cursor.withLock { cursor in
-            guard let file = FileHandle(forReadingAtPath: path), let size = try? file.seekToEnd() else { return [] }
-            defer { try? file.close() }
-            guard size != cursor.offset else { return [] }
-            // A file that has shrunk was rotated.
-            let start = max(cursor.offset.flatMap { $0 <= size ? $0 : nil } ?? 0, size - min(size, Self.readBytesMax))
-            guard (try? file.seek(toOffset: start)) != nil, let bytes = try? file.read(upToCount: Int(size - start)),
-                let end = bytes.lastIndex(of: UInt8(ascii: "\n"))
-            else { return [] }
-            var lines = bytes[..<end].split(separator: UInt8(ascii: "\n")).map { String(decoding: $0, as: UTF8.self) }[
-                ...]
-            if cursor.offset == nil {
-                lines = lines[(lines.lastIndex { $0.contains(Self.readyMessage) } ?? 0)...]
-                cursor.isServing = start > 0
+            guard let status = FileStatus(path) else { return [] }
+            var findings: [Finding] = []
+            if let inode = cursor.inode, inode != status.inode {
+                findings = read(rotatedPath, &cursor)
+                cursor.offset = 0
             }
-            cursor.offset = start + UInt64(end - bytes.startIndex + 1)
-            return lines.compactMap { line in
-                if line.contains("[Note] Starting MariaDB") { cursor.isServing = false }
-                if line.contains(Self.readyMessage) { cursor.isServing = true }
-                return cursor.isServing ? Self.finding(in: line) : nil
-            }
+            cursor.inode = status.inode
+            return findings + read(path, &cursor)
+        }
+    }
+
+    private var rotatedPath: String { path + ".1" }
+
+    private func read(_ path: String, _ cursor: inout Cursor) -> [Finding] {
+        guard let file = FileHandle(forReadingAtPath: path), let size = try? file.seekToEnd() else { return [] }
+        defer { try? file.close() }
+        guard size != cursor.offset else { return [] }
+        // A file that has shrunk was truncated.
+        let start = max(cursor.offset.flatMap { $0 <= size ? $0 : nil } ?? 0, size - min(size, Self.readBytesMax))
+        guard (try? file.seek(toOffset: start)) != nil, let bytes = try? file.read(upToCount: Int(size - start)),
+            let end = bytes.lastIndex(of: UInt8(ascii: "\n"))
+        else { return [] }
+        var lines = bytes[..<end].split(separator: UInt8(ascii: "\n")).map { String(decoding: $0, as: UTF8.self) }[
+            ...]
+        if cursor.offset == nil {
+            lines = lines[(lines.lastIndex { $0.contains(Self.readyMessage) } ?? 0)...]
+            cursor.isServing = start > 0 || access(rotatedPath, F_OK) == 0
+        }
+        cursor.offset = start + UInt64(end - bytes.startIndex + 1)
+        return lines.compactMap { line in
+            if line.contains("[Note] Starting MariaDB") { cursor.isServing = false }
+            if line.contains(Self.readyMessage) { cursor.isServing = true }
+            return cursor.isServing ? Self.finding(in: line) : nil
         }
     }
 

@@ -61,7 +61,8 @@ extension ManagedServer {
         return try await threads.runIfActive {
             let session = try SQLSession(administration)
             defer { session.close() }
-            let row = try session.query("SELECT @@version, @@read_only, @@rpl_semi_sync_master_enabled").rows.first
+            let row = try session.query("SELECT @@version, \(SQLSession.isReadOnly), @@rpl_semi_sync_master_enabled")
+                .rows.first
             guard let row, row.dropFirst() == ["1", "0"] else { return nil }
             return row[0].flatMap { ServerVersion($0) }
         }

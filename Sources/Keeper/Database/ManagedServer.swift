@@ -188,7 +188,7 @@ package struct ManagedServer: DatabaseServer {
         for directory in [paths.run, paths.temporary] {
             try DurableFile.makeDirectory(directory)
         }
-        try DurableFile.write(options.render(), to: paths.optionFile)
+        try DurableFile.write(try linkingSocket().render(), to: paths.optionFile)
         try writeInitFile()
         try finishReplacing()
         try requireReadableFiles()

@@ -71,7 +71,7 @@ struct OrphanApplier {
 
     /// The agent's account ignores `read_only`.
     private static func requireWritable(_ session: SQLSession) throws(SQLError) {
-        guard try session.query("SELECT @@global.read_only IN ('0', 'OFF')").scalar == "1" else {
+        guard try session.query("SELECT \(SQLSession.isReadOnly)").scalar == "0" else {
             throw SQLError(kind: .client, message: "the primary has become read-only")
         }
     }

@@ -85,7 +85,9 @@ extension Rebuild {
 
     package func request(_ options: ByteBuffer) {
         do {
-            requested = try options.decodeJSON(RebuildOptions.self)
+            let request = try options.decodeJSON(RebuildOptions.self)
+            guard request.id != lastRequestID else { return }
+            (requested, lastRequestID) = (request, request.id ?? 0)
             beginAnew()
             runIfNeeded()
         } catch {

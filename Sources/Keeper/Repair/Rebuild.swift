@@ -21,6 +21,8 @@ package final class Rebuild: NodePart {
     private let shown = Shown()
     /// What an administrator asked for; nil once the database is replaced.
     package var requested: RebuildOptions?
+    /// The id of the last request that the leader sent, or 0.
+    package internal(set) var lastRequestID: UInt32 = 0
     /// Why the database is being replaced, or was last.
     var reason = ""
     /// Why the leader, or the configuration, lets nothing happen for now.

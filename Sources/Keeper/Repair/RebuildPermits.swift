@@ -13,6 +13,11 @@ package final class RebuildPermits: NodePart {
     package let context: NodeContext
     /// Whom this node, as the leader, lets rebuild its database, until that member's reports say that it does.
     private var grants: [NodeNumber: ContinuousClock.Instant] = [:]
+    /// Requests that their members have not acknowledged yet.
+    private var pending: [NodeNumber: (id: UInt32, message: ByteBuffer, expiry: ContinuousClock.Instant)] = [:]
+
+    /// For how long a request is sent again.
+    private static let deliveryTimeout = Duration.seconds(30)
 
     package init(_ context: NodeContext) { self.context = context }
 
@@ -52,12 +57,30 @@ package final class RebuildPermits: NodePart {
         guard context.recentReport(of: member.number) != nil else {
             throw .unavailable(reason: "\(id) does not answer; start its agent first", retryAfterSeconds: 5)
         }
+        let requestID = UInt32.random(in: 1 ... .max)
         let options = RebuildOptions(
-            from: request.from, bytesPerSecondMax: request.rateMB.map { Int($0 * 1_000_000) }, reason: reason)
-        do {
-            context.network.sendControl(PeerMessage.encode(rebuild: try ByteBuffer(json: options)), to: member.number)
-        } catch { throw .invalid(reason: "\(error)") }
+            from: request.from, bytesPerSecondMax: request.rateMB.map { Int($0 * 1_000_000) }, reason: reason,
+            id: requestID)
+        let message: ByteBuffer
+        do { message = PeerMessage.encode(rebuild: try ByteBuffer(json: options)) } catch {
+            throw .invalid(reason: "\(error)")
+        }
+        pending[member.number] = (requestID, message, .now + Self.deliveryTimeout)
+        context.network.sendControl(message, to: member.number)
         return member
+    }
+
+    /// Control messages are dropped while the link to a member is down, even if that member's own reports arrive.
+    package func resendRequests() {
+        for (member, request) in pending {
+            // An earlier release acknowledges nothing, and would rebuild once for each message.
+            let isDone = context.recentReport(of: member).map { $0.rebuildRequest ?? request.id } == request.id
+            if isDone || request.expiry < .now {
+                pending[member] = nil
+            } else {
+                context.network.sendControl(request.message, to: member)
+            }
+        }
     }
 
     package func answer(toRebuild id: String, isWanted: Bool) -> PeerAnswer {

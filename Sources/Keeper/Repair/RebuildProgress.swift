@@ -11,6 +11,8 @@ package struct RebuildOptions: Codable, Sendable, Equatable {
     package var reason: String?
     /// Whether the node need not fetch the old part of the log either.
     var replacesLog: Bool?
+    /// Lets the member acknowledge the request, and recognise it when it is sent again.
+    var id: UInt32?
 }
 
 /// How far a copy has come, for the log and for `/status`.

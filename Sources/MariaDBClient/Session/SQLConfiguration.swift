@@ -39,6 +39,8 @@ public struct SQLConfiguration: Sendable, Hashable {
     public var writeTimeout: Duration?
     /// The largest packet, thus row, that is taken from the server; nil for libmariadb's own bound of 1 GiB.
     public var packetBytesMax: Int?
+    /// Requested in the handshake. Results are always decoded as UTF-8.
+    public var characterSet = "utf8mb4"
     /// Run in order after each login, before the session is handed out.
     public var initStatements: [String]
 

@@ -47,7 +47,7 @@ extension SQLSession {
         if let bytes = configuration.packetBytesMax {
             withUnsafePointer(to: UInt(bytes)) { _ = mysql_options(handle, MYSQL_OPT_MAX_ALLOWED_PACKET, $0) }
         }
-        _ = mysql_options(handle, MYSQL_SET_CHARSET_NAME, "utf8mb4")
+        _ = mysql_options(handle, MYSQL_SET_CHARSET_NAME, configuration.characterSet)
         switch configuration.address {
         case .unix: set(MYSQL_OPT_PROTOCOL, UInt32(MYSQL_PROTOCOL_SOCKET.rawValue))
         case .tcp: set(MYSQL_OPT_PROTOCOL, UInt32(MYSQL_PROTOCOL_TCP.rawValue))

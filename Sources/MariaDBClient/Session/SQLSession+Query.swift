@@ -114,3 +114,9 @@ extension SQLSession {
         }
     }
 }
+
+extension SQLSession {
+    /// An SQL expression that is 1 on a read-only server, and otherwise 0. From MariaDB 12 on, the variable is an enumeration whose
+    /// values all count as false.
+    public static let isReadOnly = "(CONCAT(@@global.read_only) NOT IN ('0', 'OFF'))"
+}

@@ -32,7 +32,7 @@ public final class BinlogServer: @unchecked Sendable {  // all state is confined
         /// What replicas log in with: CHANGE MASTER TO MASTER_USER, MASTER_PASSWORD.
         public var credentials: Credentials
         /// If set, replicas must use TLS: CHANGE MASTER TO MASTER_SSL=1.
-        public var tls: TLSContext?
+        public var tls: ServerCertificate?
         /// The agent's own, unlike that of every replica.
         public var serverID: UInt32
         /// What replicas are told; its major version must be 10 or higher for them to use GTIDs.

@@ -126,7 +126,7 @@ final class ReplicaConnection: ChannelInboundHandler {
     }
 
     private func beginTLS() {
-        guard let context = server.configuration.tls else { return close() }
+        guard let context = server.configuration.tls?.current.context else { return close() }
         // Bytes that followed the request belong to the TLS handshake. They must not be read as packets.
         let rest = inbound
         inbound = ByteBuffer()

@@ -35,8 +35,9 @@ extension Configuration {
             return nil
         }
         return
-            "the HTTP API on \(bind) is not encrypted: whoever can listen there reads tokens and rows. api.tls = true uses this "
-            + "node's certificate, api.tls_certificate another one"
+            "the HTTP API on \(bind) is not encrypted: whoever can listen there reads tokens and rows. "
+            + (usesTLS ? "Set" : "First make certificates with `wolfscale cert init`, then set")
+            + " api.tls = true to use this node's certificate, or api.tls_certificate for another one"
     }
 }
 

@@ -10,7 +10,7 @@ import WANLink
 extension Configuration {
     /// A managed server's socket, or the one to use for an attached server; nil when that is reached by TCP.
     package var socketPath: String? {
-        database.socket ?? (database.managed ? node.dataDirectory + "/run/mariadbd.sock" : nil)
+        database.managed ? ServerPaths(dataDirectory: node.dataDirectory).socket : database.socket
     }
 
     /// Where to listen for the other members. Without certificates a wildcard address means loopback, unless
@@ -78,7 +78,7 @@ extension Configuration {
 
     package func logOptions() throws(ConfigurationError) -> Log.Options {
         var options = Log.Options()
-        options.cipher = LogCipher(secrets: try logSecrets())
+        options.cipher = try KeyRing(self).logCipher()
         options.segmentBytesMax = wal.segmentSizeMB << 20
         options.fsync = wal.fsync
         // A peer may fill its whole window before the disk has any of it.
@@ -93,6 +93,18 @@ extension Configuration {
             heartbeatInterval: .milliseconds(cluster.heartbeatIntervalMs),
             disableAutoElection: cluster.disableAutoElection, seed: UInt64.random(in: 0 ... .max))
     }
+
+    /// Whether this node has been a member of a cluster.
+    package var hasLog: Bool {
+        (try? FileManager.default.contentsOfDirectory(atPath: node.dataDirectory + "/wal"))?.isEmpty == false
+    }
+
+    /// Where a managed server listens.
+    package var databaseAddresses: [PeerAddress] {
+        ([database.host] + database.extraHosts).map { PeerAddress(host: $0, port: database.port) }
+    }
+
+    package var makesBackups: Bool { backup.destination != nil && node.role.hasDatabase && replication.mode == .quorum }
 
     /// How batches are stored.
     package var logCodec: Codec { wal.compression ? .lz4 : .none }
@@ -151,7 +163,8 @@ extension Configuration {
         if let bind = PeerAddress(node.bindAddress), tls.required, !usesTLS, bind.isWildcard {
             warnings.append(
                 "without certificates only members on this machine can reach this node (\(peerBinding)); "
-                    + "`wolfscale cert init` makes some; tls.required = false opens it to a trusted network")
+                    + "run `wolfscale cert init` on one host, and `wolfscale cert issue NODE` there for each other member; tls.required = false opens it to a trusted network"
+            )
         }
         if !tls.required, !usesTLS, !peerBinding.isLoopback {
             warnings.append(

@@ -23,8 +23,12 @@ package struct Configuration: Sendable, Equatable {
     package var file: String?
     /// The keys that the file or the environment gave, as `node.id`.
     package var given: Set<String> = []
-    /// What to tell the reader although the file is correct: keys that have no effect any more.
+    /// What to tell the reader although the file is correct: keys that have no effect.
     package var notices: [String] = []
+
+    /// Settings that cannot work as meant. `validate` fails, and a new node does not start; an existing member only warns.
+    package var mistakes: [String] = []
+    package var use = Use.node
 
     package init() {}
 
@@ -52,7 +56,9 @@ package struct Configuration: Sendable, Equatable {
         package var poolSize = 10
         /// When not given: true for quorum mode, false for asynchronous capture.
         package var managed = true
-        var socket: String?
+        package var socket: String?
+        package var extraHosts: [String] = []
+        package var logMaxSizeMB = 100
         package var fenceCommand: String?
         package var startCommand: String?
         package var serverOptions: [String] = []
@@ -190,6 +196,7 @@ package struct Configuration: Sendable, Equatable {
         package var logIntervalSeconds = 30
         /// 0: never.
         package var checkDays = 7
+        package var checkDirectory: String?
     }
 
     package enum LogLevel: String, Sendable, CaseIterable { case trace, debug, info, notice, warning, error, critical }

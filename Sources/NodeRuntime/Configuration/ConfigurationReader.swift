@@ -14,11 +14,31 @@ package struct ConfigurationReader {
         path: String, for use: Configuration.Use = .node,
         environment: [String: String] = ProcessInfo.processInfo.environment
     ) throws(ConfigurationError) -> Configuration {
-        let text: String
-        do { text = try String(contentsOfFile: path, encoding: .utf8) } catch {
+        let content: Data
+        do { content = try Data(contentsOf: URL(filePath: path)) } catch {
             throw ConfigurationError("\(path) cannot be read: \(error.localizedDescription)")
         }
-        return try read(text: text, file: path, for: use, environment: environment)
+        return try read(text: decode(content, of: path), file: path, for: use, environment: environment)
+    }
+
+    /// TOML is always UTF-8. Guessing another encoding could change a password.
+    private static func decode(_ content: Data, of path: String) throws(ConfigurationError) -> String {
+        func refusal(_ name: String, _ encoding: String, line: Int? = nil) -> ConfigurationError {
+            let message =
+                "the file is \(name), and must be UTF-8. To convert it: iconv -f \(encoding) -t UTF-8 \(path) > NEW"
+            return ConfigurationError([.init(source: path, line: line, message: message)])
+        }
+        if content.starts(with: [0xFF, 0xFE]) || content.starts(with: [0xFE, 0xFF]) {
+            throw refusal("UTF-16", "UTF-16")
+        }
+        if let zero = content.prefix(2).firstIndex(of: 0) {
+            throw refusal("UTF-16", zero == 0 ? "UTF-16BE" : "UTF-16LE")
+        }
+        let lines = content.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
+        if let index = lines.firstIndex(where: { String(validating: $0, as: UTF8.self) == nil }) {
+            throw refusal("in an encoding such as Latin-1 or Windows-1252", "WINDOWS-1252", line: index + 1)
+        }
+        return String(decoding: content.trimmingPrefix([0xEF, 0xBB, 0xBF]), as: UTF8.self)
     }
 
     package static func read(
@@ -47,7 +67,13 @@ package struct ConfigurationReader {
         let document: TOMLTable
         do { document = try TOMLTable(string: text) } catch {
             guard let error = error as? TOMLParseError else { throw ConfigurationError("\(error)") }
-            throw ConfigurationError([.init(source: file, line: error.source.begin.line, message: error.description)])
+            let number = error.source.begin.line
+            let line =
+                text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline).dropFirst(max(0, number - 1))
+                .first ?? ""
+            throw ConfigurationError([
+                .init(source: file, line: number, message: error.description + Self.syntaxHint(line))
+            ])
         }
         for section in document.keys.sorted(by: { (lines.line(of: $0) ?? 0) < (lines.line(of: $1) ?? 0) }) {
             guard Setting.sections.contains(section) else {
@@ -97,7 +123,11 @@ package struct ConfigurationReader {
                 problem(in: "galera.endpoint", "each endpoint is a section of its own: [[galera.endpoint]]"))
         }
         for (index, element) in array.enumerated() {
-            guard let table = element.table else { continue }
+            guard let table = element.table else {
+                configuration.notices.append(
+                    "galera.endpoint is ignored unless each one is a section: [[galera.endpoint]]")
+                continue
+            }
             takeEndpoint(table, place: "galera.endpoint", index: index)
         }
         configuration.given.insert("galera.endpoint")
@@ -172,6 +202,16 @@ package struct ConfigurationReader {
 
     // MARK: Words
 
+    /// Names what people bring from `my.cnf` and from word processors.
+    private static func syntaxHint(_ line: Substring) -> String {
+        if line.contains(where: "“”„‘’".contains) { return "; replace the typographic quotes by \"" }
+        if line.contains("\u{A0}") { return "; replace the no-break spaces by ordinary ones" }
+        if line.starts(with: /\s*(;|\/\/)/) { return "; comments begin with #" }
+        let isUnquoted = line.wholeMatch(of: /[^=]+=\s*(?!(\d+|true|false)\s*$)[^\s"'\[][^"']*/) != nil
+        return isUnquoted
+            ? "; put a text in quotes, and write numbers without a unit, and true or false in lower case" : ""
+    }
+
     private func meant(
         _ word: String, _ candidates: some Sequence<String>, _ before: String = "", _ after: String = ""
     ) -> String {
@@ -219,7 +259,7 @@ struct LineFinder {
 
     init(_ text: String) {
         var section = ""
-        for (index, line) in text.split(separator: "\n", omittingEmptySubsequences: false).enumerated() {
+        for (index, line) in text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline).enumerated() {
             let line = line.drop { $0 == " " || $0 == "\t" }
             if line.hasPrefix("[") {
                 section = line.drop { $0 == "[" }.prefix { $0 != "]" }.filter { $0 != " " && $0 != "\"" }

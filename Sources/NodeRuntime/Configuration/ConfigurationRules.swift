@@ -19,12 +19,34 @@ enum ConfigurationRules {
             configuration.database.managed = configuration.replication.mode == .quorum
         }
         settleRelayTLS(&configuration)
+        configuration.use = use
+        if use == .proxy, configuration.proxy.members.isEmpty, !configuration.node.id.isEmpty {
+            settleProxyFromNodeFile(&configuration)
+        } else {
+            configuration.notices += ignoredSettings(configuration)
+        }
         if use == .proxy { return proxy(configuration) + api(configuration) + standalone(configuration) }
+        configuration.mistakes = mistakes(configuration)
         return node(configuration) + api(configuration) + database(configuration) + cluster(configuration)
             + network(configuration)
             + proxy(configuration)
             + bridge(configuration) + relayTLS(configuration)
             + backup(configuration)
+    }
+
+    /// `wolfscale proxy` with a node's file asks that node, and its peers at the same API port.
+    private static func settleProxyFromNodeFile(_ configuration: inout Configuration) {
+        guard let own = configuration.localAPI else { return }
+        let hosts = (configuration.cluster.peers + [configuration.node.advertiseAddress ?? ""]).compactMap {
+            PeerAddress($0)?.host
+        }
+        configuration.proxy.members = Set(
+            ([own.host] + hosts).map { PeerAddress(host: $0, port: own.port).description }
+        ).sorted()
+        configuration.api.tls = configuration.apiCertificate != nil
+        // These describe the node's own agent.
+        configuration.given.remove("api.bind_address")
+        configuration.proxy.tunnel = false
     }
 
     private static func settleTimeouts(_ configuration: inout Configuration) {

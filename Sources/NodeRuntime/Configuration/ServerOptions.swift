@@ -49,6 +49,10 @@ package struct ServerOptions: Sendable {
     package var user: String?
     /// Whether the agents beside it may tell it their clients' addresses.
     package var takesProxyHeaders = false
+    /// `database.extra_hosts`
+    package var extraHosts: [String] = []
+    /// Where the server listens instead of ``ServerPaths/socket``, which is then a link to it.
+    package var socket: String?
 
     package init(
         paths: ServerPaths, number: NodeNumber, host: String, port: Int, extra: [String], user: String? = nil,
@@ -61,6 +65,36 @@ package struct ServerOptions: Sendable {
         self.extra = extra
         self.user = user
         self.takesProxyHeaders = takesProxyHeaders
+    }
+
+    package init(_ configuration: Configuration, number: NodeNumber, user: String?) {
+        let database = configuration.database
+        self.init(
+            paths: ServerPaths(dataDirectory: configuration.node.dataDirectory), number: number, host: database.host,
+            port: database.port, extra: database.serverOptions, user: user,
+            takesProxyHeaders: configuration.proxy.enabled)
+        (extraHosts, socket) = (database.extraHosts, database.socket)
+    }
+
+    /// The other options that the agent always sets, and the setting that decides each.
+    package static let placement = [
+        "datadir": "node.data_dir", "pid_file": "node.data_dir", "tmpdir": "node.data_dir",
+        "log_error": "node.data_dir",
+        "relay_log": "node.data_dir", "init_file": "the agent", "server_id": "the agent", "socket": "database.socket",
+        "bind_address": "database.host", "port": "database.port",
+    ]
+
+    /// The lines that the agent overrides with another value.
+    static func overridden(in lines: [String]) -> [(name: String, reason: String)] {
+        lines.map(OptionLine.init(_:)).compactMap { line in
+            if let owner = placement[line.name] { return (line.name, "\(owner) decides it") }
+            // The agent applies that one when the server becomes the leader.
+            guard line.name != "event_scheduler",
+                let own = guarantee.first(where: { OptionLine($0.option).name == line.name }),
+                !line.means(own.value)
+            else { return nil }
+            return (line.name, "the agent sets \(own.value), because \(own.reason)")
+        }
     }
 
     /// What the agent owns. Each carries its reason, which `wolfscale validate` also prints for attached servers.
@@ -93,7 +127,7 @@ package struct ServerOptions: Sendable {
     ]
 
     /// From where this machine's agent connects to a server that listens on `host`.
-    private static func ownAddresses(_ host: String) -> [String] {
+    package static func ownAddresses(_ host: String) -> [String] {
         let loopback = ["127.0.0.1", "::1"]
         return IPAddress(host) == nil || loopback.contains(host) ? loopback : loopback + [host]
     }
@@ -102,13 +136,7 @@ package struct ServerOptions: Sendable {
     package func value(of name: String) -> String? { Self.value(of: name, in: extra) }
 
     package static func value(of name: String, in lines: [String]) -> String? {
-        for line in lines.reversed() {
-            let parts = line.split(separator: "=", maxSplits: 1).map { $0.trimmingCharacters(in: .whitespaces) }
-            let found = parts.first?.replacingOccurrences(of: "-", with: "_")
-            guard found == name || found == "loose_" + name else { continue }
-            return parts.count > 1 ? parts[1] : "ON"
-        }
-        return nil
+        lines.map(OptionLine.init(_:)).last { $0.name == name }.map { $0.value ?? "ON" }
     }
 
     /// Lets the server delete old binary logs, which it does whenever it begins a new one. It would also do so when it starts. But after an
@@ -143,8 +171,10 @@ package struct ServerOptions: Sendable {
         }
         lines += extra
         lines += [
-            "datadir=\(paths.data)", "socket=\(paths.socket)", "pid_file=\(paths.pidFile)", "tmpdir=\(paths.temporary)",
-            "log_error=\(paths.errorLog)", "server_id=\(number)", "bind_address=\(host)", "port=\(port)",
+            "datadir=\(paths.data)", "socket=\(socket ?? paths.socket)", "pid_file=\(paths.pidFile)",
+            "tmpdir=\(paths.temporary)",
+            "log_error=\(paths.errorLog)", "server_id=\(number)",
+            "bind_address=\(([host] + extraHosts).joined(separator: ","))", "port=\(port)",
             "relay_log=relay", "init_file=\(paths.initFile)", "binlog_expire_logs_seconds=0",
         ]
         lines += user.map { ["user=\($0)"] } ?? []

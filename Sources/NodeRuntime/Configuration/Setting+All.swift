@@ -25,7 +25,7 @@ extension Setting {
         .text(
             "node", "encryption_key_file", \.node.encryptionKeyFile, kind: .path,
             example: "\"/etc/wolfscale/data.key\"",
-            "A file with the key that encrypts the log on this host, and the backups. It must be the same on all hosts."
+            "A file with keys for the log and the backups, one on each line. The first encrypts. Use the same file on all hosts."
         ),
         .choice(
             "node", "role", \.node.role,
@@ -42,6 +42,9 @@ extension Setting {
 
     private static let database: [Setting] = [
         .text("database", "host", \.database.host, "The address of the server. A managed server listens there."),
+        .list(
+            "database", "extra_hosts", \.database.extraHosts,
+            "More addresses at which a managed server listens. Needs MariaDB 10.11 or later."),
         .integer("database", "port", \.database.port, 1...65_535, "The TCP port of the server."),
         .text(
             "database", "user", \.database.user,
@@ -64,7 +67,8 @@ extension Setting {
         ),
         .text(
             "database", "socket", \.database.socket, kind: .path, example: "\"/run/mysqld/mysqld.sock\"",
-            "The server's socket. If not given: <data_dir>/run/mariadbd.sock for a managed server, TCP for others."),
+            "The server's socket. A managed server is also reached at <data_dir>/run/mariadbd.sock; without this, others are reached by TCP."
+        ),
         .text(
             "database", "fence_command", \.database.fenceCommand, example: "\"systemctl kill -s KILL mariadb\"",
             "The command that kills a server that you run yourself. Required in quorum mode."),
@@ -78,6 +82,10 @@ extension Setting {
         .list(
             "database", "server_options", \.database.serverOptions,
             "More options for a managed server, such as [\"innodb_buffer_pool_size=4G\"]. Those of the guarantees stay."
+        ),
+        .integer(
+            "database", "log_max_size_mb", \.database.logMaxSizeMB, 0...1_000_000,
+            "A managed server's error, slow and general logs are rotated at this size. Five old files are kept. 0: never."
         ),
         .integer(
             "database", "verify_hours", \.database.verifyHours, 0...8_760,
@@ -329,13 +337,17 @@ extension Setting {
             "How many copies of the data are kept. The log is kept since the oldest one."),
         .text(
             "backup", "encryption_key_file", \.backup.encryptionKeyFile, kind: .path, example: "\"backup.key\"",
-            "A file with the key for backups. Keep a copy elsewhere. To make one, run: openssl rand -hex 32."),
+            "A file with keys for the backups only, one on each line. Keep a copy elsewhere. To make a key, run: openssl rand -hex 32."
+        ),
         .integer(
             "backup", "log_interval_seconds", \.backup.logIntervalSeconds, 1...3_600,
             "How often new writes are stored. If all hosts are lost, newer writes are lost too."),
         .integer(
             "backup", "check_days", \.backup.checkDays, 0...365,
             "How often the newest backup is restored for a trial, on a follower that has room. 0: never."),
+        .text(
+            "backup", "check_dir", \.backup.checkDirectory, kind: .path, example: "\"/mnt/scratch/wolfscale\"",
+            "The folder for the scratch servers of trials and table restores. If not given: <data_dir>/check."),
     ]
 
     private static let log: [Setting] = [

@@ -49,7 +49,7 @@ package struct Setting: Sendable {
 
     package var key: String { "\(section).\(name)" }
     /// `WOLFSCALE_SECTION_KEY`.
-    var variable: String { "WOLFSCALE_\(section.uppercased())_\(name.uppercased())" }
+    package var variable: String { "WOLFSCALE_\(section.uppercased())_\(name.uppercased())" }
     var fallback: SettingValue? { read(Configuration()) }
 
     /// What a fitting value is, in words.

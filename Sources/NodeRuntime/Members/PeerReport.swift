@@ -50,6 +50,8 @@ package struct PeerReport: Codable, Sendable {
     package var stoppedAt: String?
     /// While its database is replaced by a copy.
     package var rebuild: RebuildRecord?
+    /// The id of the last rebuild request that it has received, or 0. Nil in releases that acknowledge none.
+    package var rebuildRequest: UInt32?
     /// When its database was last replaced by a copy.
     package var copiedAt: String?
     /// Why its database is not active.
@@ -67,6 +69,8 @@ package struct PeerReport: Codable, Sendable {
     package var eraStart: LSN?
     /// Whether it could make backups.
     package var canMakeBackups: Bool?
+    /// The ids of the keys with which it can read backups. Nil without a destination, and in releases without a key ring.
+    package var backupKeys: [String]?
     /// The leader's word on who makes them.
     package var backupKeeper: NodeNumber?
     /// Of the member that makes them.

@@ -32,9 +32,19 @@ package enum ServerProgram {
         return Check("mariadbd", .ok, "\(server) is MariaDB \(version)")
     }
 
+    /// The names of the options that a server takes without plugins.
+    package static func optionNames(of server: String) -> Set<String> {
+        let lines = run(server, ["--no-defaults", "--verbose", "--help"])?.split(separator: "\n") ?? []
+        return Set(
+            lines.compactMap { $0.prefixMatch(of: /\s{2}(?:-., )?--([\w-]+)/).map { OptionLine(String($0.1)).name } })
+    }
+
     /// What a server says about the first option that it does not take. It only reads them, and ends.
     package static func refusal(of options: [String], by server: String) -> String? {
-        let arguments = ["--no-defaults"] + options.map { "--" + $0 } + ["--verbose", "--help"]
+        let arguments =
+            ["--no-defaults"] + options.filter { !$0.isEmpty && !$0.hasPrefix("#") }.map { OptionLine($0).argument } + [
+                "--verbose", "--help",
+            ]
         guard !options.isEmpty, let (status, errors) = run(server, arguments, reading: \.standardError), status != 0
         else { return nil }
         let line = errors.split(separator: "\n").last { $0.contains("[ERROR]") }

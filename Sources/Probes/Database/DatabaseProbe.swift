@@ -9,7 +9,7 @@ public enum DatabaseProbe {
         let variables = try ServerAnswer(
             session.query(
                 """
-                SELECT @@version AS version, @@server_id AS server_id, @@read_only AS read_only, \
+                SELECT @@version AS version, @@server_id AS server_id, \(SQLSession.isReadOnly) AS read_only, \
                 @@gtid_slave_pos AS gtid_slave_pos, @@gtid_binlog_pos AS gtid_binlog_pos, \
                 @@gtid_binlog_state AS gtid_binlog_state, @@rpl_semi_sync_master_enabled AS semi_sync_enabled, \
                 @@max_connections AS max_connections

@@ -1,10 +1,11 @@
 import Channels
 import MariaDBWire
 import NIOCore
+import Synchronization
 import TLS
 
 /// How connections to databases are encrypted (`proxy.database_tls`). There is no way back to plain text.
-public struct DatabaseTLS: Sendable {
+public final class DatabaseTLS: Sendable {
     public enum Trust: Sendable {
         /// Whoever answers: keeps out who only listens.
         case anybody
@@ -14,20 +15,32 @@ public struct DatabaseTLS: Sendable {
         case name(authority: String?)
     }
 
-    private let context: TLSContext
+    private let trust: Trust
+    private let tls: Mutex<TLSContext>
 
     /// For accounts with `REQUIRE SSL`, on connections that would otherwise have no TLS of their own.
     static let forAccounts = try? DatabaseTLS(.anybody)
 
     /// TLS 1.2 and later.
     public init(_ trust: Trust) throws(ProxyError) {
+        tls = Mutex(try Self.makeContext(trust))
+        self.trust = trust
+    }
+
+    /// Reads the authorities again; blocks. If they cannot be used, the old ones stay.
+    public func reload() throws(ProxyError) {
+        let fresh = try Self.makeContext(trust)
+        tls.withLock { $0 = fresh }
+    }
+
+    private static func makeContext(_ trust: Trust) throws(ProxyError) -> TLSContext {
         let accepted: TLSContext.Trust =
             switch trust {
             case .anybody: .anybody
             case .authority(let file): .signed(by: .path(file))
             case .name(let file): .signedForHost(by: file.map(Authorities.path) ?? .system())
             }
-        do { context = try TLSContext(nil, trusting: accepted, from: .v12) } catch {
+        do { return try TLSContext(nil, trusting: accepted, from: .v12) } catch {
             throw .tls("the proxy can't use the authorities for databases: \(error); check proxy.database_tls_ca")
         }
     }
@@ -39,11 +52,11 @@ public struct DatabaseTLS: Sendable {
         case .tcp(let host, _), .local(_, let host, _): if IPAddress(host) == nil { name = host }
         case .member:
             // Inside the tunnel, which has the members' TLS around it.
-            let handler = try TLSHandler(dialling: nil, with: self.context)
+            let handler = try TLSHandler(dialling: nil, with: tls.withLock { $0 })
             return try context.pipeline.syncOperations.addHandler(handler, position: .before(context.handler))
         }
         // An address is compared with that of the connection.
-        let handler = try TLSHandler(dialling: name, with: self.context)
+        let handler = try TLSHandler(dialling: name, with: tls.withLock { $0 })
         try DirectSocket.addNearestToSocket(handler, to: context.pipeline.syncOperations)
     }
 }

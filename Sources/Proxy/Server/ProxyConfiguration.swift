@@ -1,4 +1,3 @@
-import Cryptography
 import NIOCore
 import Statements
 import TLS
@@ -31,9 +30,7 @@ public struct ProxyConfiguration: Sendable {
     /// Gets a line for wrong logins, for the history.
     public var journal: @Sendable (String) -> Void = { _ in }
     /// For clients that ask for TLS; nil offers none.
-    public private(set) var tls: TLSContext?
-    /// The SHA-256 of the certificate that they see.
-    private(set) var certificateDigest: [UInt8] = []
+    public var tls: ServerCertificate?
     /// Whether others are refused.
     public var requiresTLS = false
     /// For connections to databases, those through tunnels excepted; nil: without TLS.
@@ -54,32 +51,5 @@ public struct ProxyConfiguration: Sendable {
         case .tcp, .local: databaseTLS
         case .member: view.encryptsTunnels ? tunnelledDatabaseTLS : nil
         }
-    }
-
-    /// Offers TLS 1.2 and later to clients.
-    ///
-    /// - Parameters:
-    ///   - certificate: a PEM file with the certificate first, then those that signed it.
-    public mutating func useTLS(certificate: String, privateKey: String) throws(ProxyError) {
-        do {
-            try useTLS(TLSIdentity(certificateFile: certificate, keyFile: privateKey))
-        } catch {
-            throw .tls(
-                "the proxy can't use \(certificate) with \(privateKey): \(error); check proxy.tls_certificate and "
-                    + "proxy.tls_private_key")
-        }
-    }
-
-    /// Offers TLS with a certificate that was made for this proxy. No client can check who signed it, but see
-    /// ``NativePassword/proof(passwordDigest:salt:certificate:)``.
-    public mutating func useTLS(certificatePEM: String, privateKeyPEM: String) throws(ProxyError) {
-        do {
-            try useTLS(TLSIdentity(chain: Certificate.all(inPEM: certificatePEM), keyPEM: privateKeyPEM))
-        } catch { throw .tls("the proxy can't use the certificate that was made for it: \(error)") }
-    }
-
-    private mutating func useTLS(_ identity: TLSIdentity) throws(CertificateFailure) {
-        tls = try TLSContext(identity, trusting: .anybody, from: .v12)
-        certificateDigest = Digest.sha256(identity.certificate.der)
     }
 }

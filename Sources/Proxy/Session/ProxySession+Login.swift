@@ -121,6 +121,8 @@ extension ProxySession {
         case .accepted(let secret): connectAtLogin(secret)
         case .denied: refuseGuess("\(denied) (using password: \(reply.isEmpty ? "NO" : "YES"))")
         case .locked: refuse(4151, "HY000", "Access denied, this account is locked")
+        case .needs(Self.cachingSHA2) where !isEncrypted && worker.configuration.databaseTLS != nil:
+            refuse(1045, "28000", "\(denied): with proxy.database_tls, \(Self.cachingSHA2) needs a TLS connection")
         case .needs(let plugin) where Self.relayed.contains(plugin): connectAtLogin(.relayed)
         case .needs(let plugin):
             refuse(
@@ -158,8 +160,14 @@ extension ProxySession {
     /// that are meant for another host.
     func mayLogIn(from address: String) -> Bool { account(from: address)?.host == accountHost }
 
-    /// Databases let such an account in by TLS only, however safe the way to them is.
-    var accountNeedsTLS: Bool { account(from: clientAddress)?.transport == .encrypted }
+    /// Whether the database accepts this login only over TLS, however safe the way to it is.
+    var accountNeedsTLS: Bool {
+        guard let account = account(from: clientAddress) else { return false }
+        // Such a client sends its password as it is over TLS, and encrypted by RSA otherwise. The database expects the same.
+        let sendsPassword =
+            isEncrypted && secret == .relayed && account.methods.contains(.other(plugin: Self.cachingSHA2))
+        return account.transport == .encrypted || sendsPassword
+    }
 
     func header(for address: BackendAddress) -> ProxyHeader? {
         switch address {
@@ -170,8 +178,9 @@ extension ProxySession {
 
     var clientAddress: String { ends?.source.description ?? "localhost" }
 
-    /// Methods whose exchange can be passed on without giving a secret away. `unix_socket` never: a database would see the agent.
-    private static let relayed: Set<String> = ["ed25519", "parsec"]
+    /// Methods whose exchange can be passed on. `unix_socket` never: a database would see the agent.
+    private static let relayed: Set<String> = ["ed25519", "parsec", cachingSHA2]
+    private static let cachingSHA2 = "caching_sha2_password"
 
     // MARK: TLS
 
@@ -184,13 +193,13 @@ extension ProxySession {
     }
 
     private func encrypt() {
-        guard let tls = worker.configuration.tls, let context else {
+        guard let tls = worker.configuration.tls?.current, let context else {
             return refuse(1043, "08S01", "Bad handshake: the proxy has no certificate (proxy.tls_certificate)")
         }
         do {
-            try DirectSocket.addNearestToSocket(TLSHandler(accepting: tls), to: context.pipeline.syncOperations)
+            try DirectSocket.addNearestToSocket(TLSHandler(accepting: tls.context), to: context.pipeline.syncOperations)
         } catch { return close() }
-        isEncrypted = true
+        certificateFingerprint = tls.fingerprint
         // What came along unencrypted is for the TLS handshake: nothing of it may count as said inside.
         let rest = input
         input = ByteBuffer()
@@ -217,10 +226,10 @@ extension ProxySession {
         stopWaiting()
         worker.learned(version: backend.serverVersion)
         var welcome = okPayload
-        if isEncrypted, let stored = storedPassword {
+        if let certificateFingerprint, let stored = storedPassword {
             welcome.writeLengthEncodedString(
                 NativePassword.proof(
-                    stored: stored, salt: salt, certificate: worker.configuration.certificateDigest))
+                    stored: stored, salt: salt, certificate: certificateFingerprint))
         }
         answer(welcome, sequence: sequence)
         if input.readableBytes == 0 { input = ByteBuffer() } else { input.discardReadBytes() }

@@ -27,7 +27,9 @@ final class ProxySession: ChannelInboundHandler, @unchecked Sendable {  // all s
     var sequence: UInt8 = 0
     var hello: HandshakeResponse?
     var secret = BackendSecret.empty
-    var isEncrypted = false
+    /// The SHA-256 of the certificate that the client was shown; nil without TLS.
+    var certificateFingerprint: [UInt8]?
+    var isEncrypted: Bool { certificateFingerprint != nil }
     var compression: CompressionHandler?
     /// The client's address and the proxy's, or those of a PROXY header. Nil without TCP.
     var ends: ConnectionEnds?

@@ -148,6 +148,13 @@ extension SessionMachine {
     }
 
     mutating func plan(_ request: consuming ClientCommand) -> Action {
+        // The session's other connections would keep the old account.
+        if request.summary.effects.contains(.changesAccount) {
+            return .finish(
+                .error(
+                    1235, "42000",
+                    "SET SESSION AUTHORIZATION is not supported through the proxy; log in as that account"))
+        }
         // The proxy's settings can stand beside other variables, or be prepared.
         if request.summary.consistency != nil || request.summary.after != nil, let error = apply(request.summary) {
             return .finish(error)

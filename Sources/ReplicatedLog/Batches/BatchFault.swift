@@ -1,4 +1,5 @@
 import ClusterCore
+import Cryptography
 
 /// Why bytes are not a batch.
 public enum BatchFault: Error, Hashable, Sendable {
@@ -18,7 +19,7 @@ public enum BatchFault: Error, Hashable, Sendable {
     /// The payload does not decompress to the declared size, or its entries do not fill it exactly.
     case payload(String)
     /// It is encrypted with a key that the log does not have.
-    case unknownKey(UInt32)
+    case unknownKey(KeyID)
     /// A valid batch, but not the one that follows here.
     case discontinuous(expected: LSN, found: LSN, term: Term)
 }
@@ -36,8 +37,8 @@ extension BatchFault: CustomStringConvertible {
         case .nonsense(let what): "a nonsensical header: \(what)"
         case .payload(let what): "a nonsensical payload: \(what)"
         case .unknownKey(let id):
-            "it is encrypted, and the key \(String(id, radix: 16)) is missing: name its file in "
-                + "node.encryption_key_file, or give the database the key file back that it had"
+            "it is encrypted with the key \(id), which is missing. Put that key back into node.encryption_key_file, or into "
+                + "MariaDB's key file if it came from there"
         case .discontinuous(let expected, let found, let term):
             "LSN \(expected) should follow, but LSN \(found) of term \(term) does"
         }

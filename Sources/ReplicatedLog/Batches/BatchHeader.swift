@@ -20,8 +20,8 @@ public struct BatchHeader: Hashable, Sendable {
     /// When the leader added the batch to its log, in milliseconds since 1970 by its clock. It never goes back within a log,
     /// as long as the log is open. Nil in batches of version 1, which had no such field.
     public let appendedMs: UInt64?
-    /// Whether the payload is encrypted, as it is only in the files of a log with keys (``LogCipher``).
-    var isEncrypted = false
+    /// Nil except in the files of a log with keys (``LogCipher``).
+    var encryption: BatchEncryption?
 
     public var last: LSN { first + (count - 1) }
     /// The header's own size.
@@ -32,7 +32,6 @@ public struct BatchHeader: Hashable, Sendable {
     static let magic: UInt32 = 0x3142_5357  // "WSB1", little-endian
     static let untimedVersion: UInt8 = 1
     static let version: UInt8 = 2
-    static let encryptedVersion: UInt8 = 3
     private static let untimedBytes = 48
     private static let timeBytes = 8
     static let rangeBytes = 24
@@ -52,7 +51,7 @@ extension BatchHeader {
         let start = buffer.writerIndex
         buffer.writeInteger(Self.magic, endianness: .little)
         buffer.writeInteger(
-            isEncrypted ? Self.encryptedVersion : appendedMs == nil ? Self.untimedVersion : Self.version)
+            encryption?.rawValue ?? (appendedMs == nil ? Self.untimedVersion : Self.version))
         buffer.writeInteger(kind.rawValue)
         buffer.writeInteger(codec.rawValue)
         buffer.writeInteger(UInt8(0))
@@ -97,13 +96,13 @@ extension BatchHeader {
         switch version {
         case Self.untimedVersion: try self.init(fieldsOf: buffer, at: start, headerBytes: headerBytes, isTimed: false)
         case Self.version: try self.init(fieldsOf: buffer, at: start, headerBytes: headerBytes, isTimed: true)
-        case Self.encryptedVersion:
+        default:
+            guard let encryption = BatchEncryption(rawValue: version) else { throw .newerVersion(version) }
             // GTID ranges are longer than the time, so the length tells whether there is one.
             let ranges = Int(buffer.little(UInt32.self, at: start + 44) ?? 0)
             let isTimed = headerBytes == Self.headerBytes(ranges: ranges, isTimed: true)
             try self.init(fieldsOf: buffer, at: start, headerBytes: headerBytes, isTimed: isTimed)
-            isEncrypted = true
-        default: throw .newerVersion(version)
+            self.encryption = encryption
         }
         try validate()
     }
@@ -158,7 +157,7 @@ extension BatchHeader {
         guard first > .zero, first <= .limit else { throw .nonsense("LSN \(first)") }
         guard term <= .limit else { throw .nonsense("term \(term)") }
         guard rawBytes <= Batch.rawBytesMax else { throw .tooLarge(bytes: rawBytes, limit: Batch.rawBytesMax) }
-        let codedBytes = storedBytes - (isEncrypted ? LogCipher.addedBytes : 0)
+        let codedBytes = storedBytes - (encryption?.addedBytes ?? 0)
         switch codec {
         case .none: guard codedBytes == rawBytes else { throw .nonsense("uncompressed, but of two sizes") }
         case .lz4:

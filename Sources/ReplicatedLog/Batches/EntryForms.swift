@@ -80,12 +80,12 @@ extension BatchHeader {
     }
 
     /// Of the same batch with its payload encrypted or decrypted.
-    func storing(_ payload: ByteBuffer, isEncrypted: Bool) -> BatchHeader {
+    func storing(_ payload: ByteBuffer, encryption: BatchEncryption?) -> BatchHeader {
         BatchHeader(
             kind: kind, codec: codec, first: first, count: count, term: term, gtidRanges: gtidRanges,
             rawBytes: rawBytes, storedBytes: payload.readableBytes,
             payloadChecksum: payload.checksum(at: payload.readerIndex, length: payload.readableBytes),
-            appendedMs: appendedMs, isEncrypted: isEncrypted)
+            appendedMs: appendedMs, encryption: encryption)
     }
 }
 

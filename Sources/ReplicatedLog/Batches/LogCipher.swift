@@ -1,70 +1,106 @@
 import ClusterCore
 import Cryptography
-import Foundation
 import NIOCore
+import Synchronization
 
-/// Encrypts transactions on their way into the log's files, by AES-256-GCM.
+/// The keys of a log's files. Transactions are encrypted by AES-256-GCM on their way to the disk.
 ///
-/// Members exchange batches as they were before. So each host may have keys of its own, and a host without any works beside others.
-public struct LogCipher: Sendable {
-    /// The first encrypts; the others read what was written while they were the first.
-    private let keys: [(id: UInt32, key: SealingKey)]
+/// Members exchange unencrypted batches inside TLS, so each host may have its own keys, or none.
+public final class LogCipher: Sendable {
+    private let state = Mutex<(active: MasterKey?, known: [KeyID: MasterKey])>((nil, [:]))
 
-    static let idBytes = 4
-    /// How much longer a payload becomes.
-    static let addedBytes = idBytes + SealingKey.addedBytes
+    /// - Parameters:
+    ///   - active: Encrypts new entries. With nil, they are not encrypted.
+    ///   - others: Only decrypt.
+    public init(active: MasterKey?, others: [MasterKey] = []) { update(active: active, others: others) }
 
-    /// - Parameter secrets: Any texts; nil is returned for none.
-    public init?(secrets: [String]) {
-        guard !secrets.isEmpty else { return nil }
-        keys = secrets.map { secret in
-            let digest = Digest.sha256(Array("wolfscale log ".utf8), Array(secret.utf8))
-            // The id is that of the key, so it must not tell anything about it.
-            let id = Digest.sha256(digest).prefix(Self.idBytes).reduce(0) { $0 << 8 | UInt32($1) }
-            return (id, SealingKey(digest))
+    /// Changes the active key of an open log. Earlier keys continue to decrypt.
+    public func update(active: MasterKey?, others: [MasterKey]) {
+        state.withLock { state in
+            state.active = active
+            for case let key? in [active] + others { state.known[key.id] = key }
         }
     }
 
-    /// The form for the disk. No-ops and memberships hold nothing of the databases, and stay readable without a key.
-    func seal(_ batch: Batch) -> Batch {
-        switch batch.kind {
-        case .noOp, .membership: return batch
-        case .transactions, .fragmentFirst, .fragmentMiddle, .fragmentLast: break
-        }
-        let (id, key) = keys[0]
-        var sealed = ByteBuffer()
-        sealed.reserveCapacity(batch.header.storedBytes + Self.addedBytes)
-        sealed.writeInteger(id, endianness: .little)
-        batch.withPayload { payload in
-            _ = sealed.writeWithUnsafeMutableBytes(minimumWritableBytes: payload.count + SealingKey.addedBytes) {
-                space in
-                key.seal(payload, at: batch.header.place, into: space)
-                return payload.count + SealingKey.addedBytes
-            }
-        }
-        return batch.replacing(payload: sealed, isEncrypted: true)
-    }
+    var active: MasterKey? { state.withLock { $0.active } }
 
-    /// The batch as it was before ``seal(_:)``.
+    func knows(_ id: KeyID) -> Bool { state.withLock { $0.known[id] != nil } }
+
+    /// Decrypts a stored batch.
     func open(_ batch: Batch) throws(BatchFault) -> Batch {
-        guard let id = batch.keyID, let key = keys.first(where: { $0.id == id })?.key else {
-            throw .unknownKey(batch.keyID ?? 0)
-        }
-        let plain = batch.withPayload {
-            key.open(UnsafeRawBufferPointer(rebasing: $0.dropFirst(Self.idBytes)), at: batch.header.place)
+        guard let id = batch.keyID, let encryption = batch.header.encryption else { return batch }
+        guard let master = state.withLock({ $0.known[id] }) else { throw .unknownKey(id) }
+        let plain = batch.withPayload { payload in
+            let key =
+                switch encryption {
+                case .masterKey: master.directLogKey
+                case .segmentKey:
+                    master.derive(for: .log, salt: payload[BatchEncryption.idBytes..<encryption.prefixBytes])
+                }
+            return key.open(
+                UnsafeRawBufferPointer(rebasing: payload[encryption.prefixBytes...]), at: batch.header.place)
         }
         guard let plain else { throw .payload("it cannot be decrypted, although its key is known") }
-        return batch.replacing(payload: ByteBuffer(bytes: plain), isEncrypted: false)
+        return batch.replacing(payload: ByteBuffer(bytes: plain), encryption: nil)
+    }
+}
+
+/// How a stored payload is encrypted. The raw value is the batch's format version.
+enum BatchEncryption: UInt8, Sendable {
+    /// Written by earlier releases.
+    case masterKey = 3
+    case segmentKey = 4
+
+    static let idBytes = 4
+
+    /// The bytes before the nonce: the master key's id, and the salt of a derived key.
+    var prefixBytes: Int { Self.idBytes + (self == .segmentKey ? MasterKey.saltBytes : 0) }
+    var addedBytes: Int { prefixBytes + SealingKey.addedBytes }
+}
+
+/// A derived key that encrypts batches of one segment.
+struct SegmentKey {
+    let masterID: KeyID
+    private let salt = MasterKey.randomSalt()
+    private let key: SealingKey
+
+    init(_ master: MasterKey) {
+        masterID = master.id
+        key = master.derive(for: .log, salt: salt)
     }
 
-    /// Whether it can read what was encrypted with this key.
-    func knows(_ id: UInt32) -> Bool { keys.contains { $0.id == id } }
+    func seal(_ batch: Batch) -> Batch {
+        guard batch.kind.holdsRows else { return batch }
+        var sealed = ByteBuffer()
+        sealed.reserveCapacity(batch.header.storedBytes + BatchEncryption.segmentKey.addedBytes)
+        sealed.writeInteger(masterID.rawValue, endianness: .little)
+        sealed.writeBytes(salt)
+        batch.withPayload { payload in
+            let length = payload.count + SealingKey.addedBytes
+            _ = sealed.writeWithUnsafeMutableBytes(minimumWritableBytes: length) { space in
+                key.seal(payload, at: batch.header.place, into: space)
+                return length
+            }
+        }
+        return batch.replacing(payload: sealed, encryption: .segmentKey)
+    }
+}
+
+extension BatchKind {
+    /// No-ops and memberships hold nothing of the databases, and stay readable without a key.
+    var holdsRows: Bool {
+        switch self {
+        case .noOp, .membership: false
+        case .transactions, .fragmentFirst, .fragmentMiddle, .fragmentLast: true
+        }
+    }
 }
 
 extension Batch {
-    /// Which key encrypted it; nil when it is not encrypted.
-    var keyID: UInt32? {
-        header.isEncrypted ? bytes.little(UInt32.self, at: bytes.readerIndex + header.headerBytes) : nil
+    /// The master key that decrypts this batch; nil if it is not encrypted.
+    var keyID: KeyID? {
+        guard header.encryption != nil else { return nil }
+        return bytes.little(UInt32.self, at: bytes.readerIndex + header.headerBytes).map(KeyID.init)
     }
 
     fileprivate func withPayload<Result>(_ body: (UnsafeRawBufferPointer) throws -> Result) rethrows -> Result {
@@ -73,8 +109,8 @@ extension Batch {
         }
     }
 
-    fileprivate func replacing(payload: ByteBuffer, isEncrypted: Bool) -> Batch {
-        let header = header.storing(payload, isEncrypted: isEncrypted)
+    func replacing(payload: ByteBuffer, encryption: BatchEncryption?) -> Batch {
+        let header = header.storing(payload, encryption: encryption)
         var bytes = ByteBuffer()
         bytes.reserveCapacity(header.batchBytes)
         header.write(to: &bytes)

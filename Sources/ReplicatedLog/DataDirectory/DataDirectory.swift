@@ -26,8 +26,8 @@ public final class DataDirectory: Sendable {
 
     private static let ownFolders = ["wal", "state", "data", "run", "orphans"]
     /// What else may lie in a data directory before the agent first opens it: the managed server's data,
-    /// certificates, and what a mount point has.
-    private static let knownNames: Set<String> = ["mariadb", "tls", "lost+found"]
+    /// certificates, scratch servers, and what a mount point has.
+    private static let knownNames: Set<String> = ["mariadb", "tls", "check", "lost+found"]
     private static let lockName = "lock"
 
     private init(path: String, lock: Int32) {
@@ -53,6 +53,17 @@ public final class DataDirectory: Sendable {
             throw DataDirectoryError(error)
         }
         return directory
+    }
+
+    /// Throws what ``open(_:)`` would throw about an existing path, and changes nothing.
+    public static func check(_ path: String) throws(DataDirectoryError) {
+        var status = stat()
+        guard stat(path, &status) == 0 else {
+            if errno == ENOENT { return }
+            throw .last("stat", path)
+        }
+        guard status.st_mode & S_IFMT == S_IFDIR else { throw .notADirectory(path: path) }
+        try checkOurs(path)
     }
 
     /// Renames the log's directory, whose log is closed, to the first free `wal.aside-N`, and makes an empty one:

@@ -1,4 +1,5 @@
 import ClusterCore
+import Cryptography
 import NIOCore
 
 /// Reads a log's files without opening the log: nothing is repaired, locked or written, so it works beside a running agent and on
@@ -37,6 +38,41 @@ public struct LogInspector {
         var segments: [Segment] = []
         for first in firsts { segments.append(try inspect(first, visit)) }
         return segments
+    }
+
+    /// The segments that are read to their end. Those of earlier releases may need several keys.
+    public enum Depth { case firstTransactions, newestSegment, allSegments }
+
+    /// How many segments need each master key. Nil stands for transactions that are not encrypted.
+    public func keyUsage(_ depth: Depth) throws(WALError) -> [KeyID?: Int] {
+        var usage: [KeyID?: Int] = [:]
+        do throws(DiskError) {
+            let firsts = try store.list()
+            for first in firsts {
+                let readsAll = depth == .allSegments || (depth == .newestSegment && first == firsts.last)
+                do throws(DiskError) {
+                    for key in try keys(of: first, readsAll: readsAll) { usage[key, default: 0] += 1 }
+                } catch {
+                    // A running agent may have purged the segment.
+                    if try store.list().contains(first) { throw error }
+                }
+            }
+        } catch { throw WALError(error) }
+        return usage
+    }
+
+    private func keys(of first: LSN, readsAll: Bool) throws(DiskError) -> Set<KeyID?> {
+        let file = try store.open(first)
+        let size = try file.size()
+        let start = SegmentHeader.headerBytes(firstBlock: try file.read(at: 0, length: SegmentHeader.blockBytes))
+        var scanner = BatchScanner(file, from: UInt64(start), to: size, windowBytes: 64 << 10, cipher: nil)
+        var keys: Set<KeyID?> = []
+        while let batch = try scanner.nextWithRows() {
+            if batch.header.encryption == .segmentKey { return keys.union([batch.keyID]) }
+            guard readsAll else { break }
+            keys.insert(batch.keyID)
+        }
+        return keys
     }
 
     private func inspect(_ first: LSN, _ visit: (Segment, Batch) -> Void) throws(WALError) -> Segment {

@@ -110,6 +110,8 @@ public final class Log: Sendable {
     func checkRoom(for batch: Batch) throws(WALError) {
         try monitor.withLock { state throws(WALError) in try state.checkRoom(for: batch, options: store.options) }
     }
+    /// Nil if the log was opened without keys.
+    public var cipher: LogCipher? { store.options.cipher }
     public var statistics: Statistics { monitor.withLock { $0.statistics } }
     /// Why the log takes nothing more; nil while it works.
     public var failure: WALError? { monitor.withLock { $0.failure } }

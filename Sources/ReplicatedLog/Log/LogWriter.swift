@@ -1,4 +1,5 @@
 import ClusterCore
+import Cryptography
 import Logging
 import NIOCore
 import Synchronization
@@ -42,6 +43,10 @@ final class LogWriter: @unchecked Sendable {
     /// What these were in memory.
     private var pendingBytes = 0
     private let zeros: ByteBuffer
+    /// Encrypts new batches; nil if the log is not encrypted.
+    private var key: SegmentKey?
+    /// The first LSN of the segment for which ``key`` was selected.
+    private var keyedSegment: LSN?
 
     var options: Log.Options { store.options }
 
@@ -114,13 +119,16 @@ final class LogWriter: @unchecked Sendable {
 
     private func write(_ batches: [Batch], generation: UInt64, tell: (DurableNotice) -> Void) {
         do throws(WALError) {
+            try selectKey()
             var space = newestSegmentSpace()
             for queued in batches {
-                let batch = options.cipher?.seal(queued) ?? queued
+                var batch = key?.seal(queued) ?? queued
                 if space.isFull(before: batch, limit: options.segmentBytesMax) {
                     try flush(generation: generation, tell: tell)
                     try roll()
                     space = newestSegmentSpace()
+                    try selectKey()
+                    batch = key?.seal(queued) ?? queued
                 }
                 pending.append(batch)
                 pendingBytes += queued.bytes.readableBytes
@@ -134,6 +142,21 @@ final class LogWriter: @unchecked Sendable {
             fail(error)
             tell(DurableNotice(result: .failure(error), generation: generation))
         }
+    }
+
+    /// Derives a key for the newest segment, and begins a new segment if the master key has changed. So the first transaction of a
+    /// segment tells which key all of it needs, and retention frees an old key even if the log grows slowly.
+    private func selectKey() throws(WALError) {
+        guard let cipher = options.cipher else { return }
+        let master = cipher.active
+        let (segment, layout) = monitor.withLock { ($0.segments[$0.segments.count - 1], $0.layout) }
+        guard segment.first != keyedSegment || key?.masterID != master?.id else { return }
+        var scanner = try scan.scanner(of: segment, layout: layout, from: segment.beginning.offset)
+        let first: Batch?
+        do throws(DiskError) { first = try scanner.nextWithRows() } catch { throw WALError(error) }
+        if let first, first.keyID != master?.id || first.header.encryption == .masterKey { try roll() }
+        key = master.map(SegmentKey.init)
+        keyedSegment = monitor.withLock { $0.segments.last?.first }
     }
 
     private func newestSegmentSpace() -> SegmentSpace {

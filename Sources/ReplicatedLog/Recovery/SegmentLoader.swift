@@ -1,4 +1,5 @@
 import ClusterCore
+import Cryptography
 import NIOCore
 
 #if canImport(Darwin)
@@ -88,7 +89,7 @@ struct SegmentLoader {
         var history = header.history
         // Nothing is decrypted here: a key that is missing must never look like damage, which is cut off.
         var scanner = BatchScanner(file, from: segment.end, to: size, windowBytes: Self.windowBytes, cipher: nil)
-        var keys: Set<UInt32> = []
+        var keys: Set<KeyID> = []
         var fault: BatchFault?
         do throws(BatchScanner.Fault) {
             while let batch = try scanner.nextStored() {

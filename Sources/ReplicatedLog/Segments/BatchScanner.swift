@@ -1,4 +1,5 @@
 import ClusterCore
+import Cryptography
 import NIOCore
 
 /// Reads batches one after the other from a part of a segment file, through a window of bounded size.
@@ -79,6 +80,18 @@ struct BatchScanner {
         } catch {
             throw .batch(error)
         }
+    }
+
+    /// The next stored batch that holds rows; nil where the batches end.
+    mutating func nextWithRows() throws(DiskError) -> Batch? {
+        do throws(Fault) {
+            while let batch = try nextStored() {
+                if batch.kind.holdsRows { return batch }
+            }
+        } catch {
+            if case .disk(let error) = error { throw error }
+        }
+        return nil
     }
 
     /// Sees to it that the window holds `needed` bytes from `offset` on, as far as there are so many.

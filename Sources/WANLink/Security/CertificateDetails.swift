@@ -57,6 +57,12 @@ public struct CertificateDetails: Sendable, Hashable {
     /// When it was made: ours begin a little earlier, for clocks that are behind.
     public var issuedAt: Date { notBefore.addingTimeInterval(CertificateAuthority.backdatedBySeconds) }
 
+    /// The host names and addresses among ``alternativeNames``.
+    public var hosts: [String] { alternativeNames.filter(Self.isHost) }
+
+    /// Whether a certificate can name this host.
+    public static func isHost(_ text: String) -> Bool { CertificateName.general(text) != nil }
+
     /// For messages.
     public var label: String { name.map { "of \($0)" } ?? "\"\(subject)\"" }
 }

@@ -3,7 +3,7 @@ import Cryptography
 import FoundationEssentials
 
 /// What a node's certificate calls the node: `wolfscale:node:ID` among its alternative names, or, for one that was made
-/// with other tools, its only common name.
+/// with other tools, its only common name, or else its first DNS name.
 enum CertificateName {
     static let uriPrefix = "wolfscale:node:"
 
@@ -14,7 +14,8 @@ enum CertificateName {
             return String(uri.dropFirst(uriPrefix.count))
         }
         if uris.count > 1 { return nil }
-        let name = uris.first ?? certificate.commonName
+        let hosts = certificate.alternativeNames.compactMap { if case .dns(let host) = $0 { host } else { nil } }
+        let name = uris.first ?? certificate.commonName ?? hosts.first
         return name.flatMap { isNodeID($0) ? $0 : nil }
     }
 
@@ -40,7 +41,8 @@ enum CertificateName {
 
     static func general(_ host: String) -> AlternativeName? {
         if let bytes = SocketAddressBytes.parse(host) { return .address(bytes) }
-        let isName = isNodeID(host) && host.utf8.count <= 253
+        let labels = host.trimmingPrefix("*.").split(separator: ".")
+        let isName = !labels.isEmpty && labels.allSatisfy { isNodeID(String($0)) } && host.utf8.count <= 253
         return isName ? .dns(host) : nil
     }
 

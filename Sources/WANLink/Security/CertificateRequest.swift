@@ -5,7 +5,7 @@ import FoundationEssentials
 public struct CertificateRequest: Sendable {
     /// Longer ones are refused before they are looked at.
     public static let bytesMax = 8 << 10
-    static let hostsMax = 16
+    public static let hostsMax = 64
 
     public let node: String
     public let hosts: [String]

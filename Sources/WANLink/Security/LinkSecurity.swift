@@ -33,6 +33,11 @@ public struct LinkSecurity: Sendable {
         try connection.protect(channel, by: TLSHandler(accepting: allowsEnrolment ? enrolling : mutual))
     }
 
+    /// Whether every authority of `other` is still trusted.
+    func trustsAll(of other: LinkSecurity) -> Bool {
+        other.material.authorities.allSatisfy(material.authorities.contains)
+    }
+
     /// Whether the authority of a certificate that was verified some time ago is trusted still.
     func stillTrusts(_ certificate: CertificateDetails) -> Bool {
         let issuers = material.authorities.map(\.certificate) + material.chain.dropFirst()

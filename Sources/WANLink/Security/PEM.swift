@@ -14,7 +14,8 @@ enum PEM {
             throw SecurityError(.malformed, "it has no certificate that can be read (\(error))")
         }
         guard !certificates.isEmpty else {
-            throw SecurityError(.malformed, "it holds no certificate (BEGIN CERTIFICATE)")
+            throw SecurityError(
+                .malformed, "it holds no certificate (BEGIN CERTIFICATE)", remedy: Certificate.conversionAdvice)
         }
         return certificates
     }

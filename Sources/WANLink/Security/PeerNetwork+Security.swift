@@ -9,9 +9,10 @@ extension PeerNetwork {
     /// - Parameter allowsEnrolment: whether callers without a certificate may ask for one.
     public func setSecurity(_ security: LinkSecurity, allowsEnrolment: Bool, now: Date = Date()) {
         eventLoop.assertInEventLoop()
+        let hasLostAuthority = self.security.map(security.trustsAll) != true
         self.security = security
         self.allowsEnrolment = allowsEnrolment
-        for connection in secureConnections {
+        for connection in secureConnections where hasLostAuthority {
             guard let certificate = connection.secured?.peer, !security.stillTrusts(certificate) else { continue }
             connection.close(reason: "its certificate's CA is no longer trusted")
         }

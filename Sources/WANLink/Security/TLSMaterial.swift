@@ -22,6 +22,8 @@ public struct TLSMaterial: Sendable {
     /// The authorities that are trusted; several while one is being replaced by another.
     public let authorities: [CertificateDetails]
     public let certificate: CertificateDetails
+    /// The CAs between the certificate and its root.
+    public let intermediates: [Certificate]
     let chain: [Certificate]
     let keyPEM: String
 
@@ -36,25 +38,31 @@ public struct TLSMaterial: Sendable {
                 remedy: "the cluster's CA belongs here; `wolfscale cert init` makes one")
         }
         blame(.certificate)
-        let chain = try PEM.certificates(texts.certificate)
-        let certificate = CertificateDetails(chain[0])
+        let given = try PEM.certificates(texts.certificate)
         blame(.privateKey)
-        guard try PEM.privateKey(texts.privateKey).publicKey == chain[0].publicKey else {
+        let key = try PEM.privateKey(texts.privateKey).publicKey
+        let chain = given.ordered(for: key)
+        let certificate = CertificateDetails(chain[0])
+        guard key == chain[0].publicKey else {
             throw SecurityError(
                 .keyMismatch, "the key does not belong to the certificate \(certificate.label)",
                 remedy: "`wolfscale cert issue` writes both together")
         }
         blame(.certificate)
-        guard Self.isTrusted(chain, by: authorities) else {
+        let path = [chain[0]] + chain[0].issuers(among: chain + authorities.map(\.certificate))
+        guard path.contains(where: { link in authorities.contains { link.isSigned(by: $0.certificate) } }) else {
             throw SecurityError(
                 .foreignAuthority,
                 "the certificate \(certificate.label) is signed by \"\(certificate.issuer)\", which is not among the "
                     + "trusted authorities",
-                remedy: "issue one where the cluster's CA key is: wolfscale cert issue \(certificate.name ?? "NODE")")
+                remedy:
+                    "append its intermediate CAs to the file, or issue one where the cluster's CA key is: wolfscale cert issue \(certificate.name ?? "NODE")"
+            )
         }
         self.authorities = authorities
         self.certificate = certificate
         self.chain = chain
+        intermediates = path.dropFirst().filter { $0.subject != $0.issuer }
         keyPEM = texts.privateKey
     }
 
@@ -71,6 +79,11 @@ public struct TLSMaterial: Sendable {
             }
             return problem
         }
+        guard chain[0].isForClientAndServer else {
+            return SecurityError(
+                .malformed, "the certificate \(certificate.label) is not valid for both sides of a connection",
+                remedy: "ask your CA for the extended key usages serverAuth and clientAuth")
+        }
         guard authorities.contains(where: { $0.validityProblem(at: now) == nil }) else {
             return authorities[0].validityProblem(at: now)
         }
@@ -84,17 +97,4 @@ public struct TLSMaterial: Sendable {
 
     /// When the last trusted authority ends.
     public var authoritiesEnd: Date { authorities.map(\.notAfter).max() ?? .distantPast }
-
-    /// Follows the issuers through what the chain itself brings to a trusted authority.
-    private static func isTrusted(_ chain: [Certificate], by authorities: [CertificateDetails]) -> Bool {
-        var current = chain[0]
-        for _ in 0..<4 {
-            if authorities.contains(where: { current.isSigned(by: $0.certificate) }) { return true }
-            guard let next = chain.dropFirst().first(where: { $0 != current && current.isSigned(by: $0) }) else {
-                return false
-            }
-            current = next
-        }
-        return false
-    }
 }

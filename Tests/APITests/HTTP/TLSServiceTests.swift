@@ -1,10 +1,12 @@
 import APIModel
+import Cryptography
 import Foundation
 import HTTPTypes
 import LabSupport
 import NIOCore
 import NIOHTTP1
 import NIOPosix
+import TLS
 import Testing
 
 @testable import API
@@ -14,7 +16,7 @@ import Testing
     func serverAndTrust() async throws {
         let files = try TestCertificates()
         defer { files.remove() }
-        let security = try APISecurity(certificate: files.certificate, privateKey: files.key)
+        let security = try ServerCertificate(certificate: files.certificate, privateKey: files.key)
         let (ca, system) = (try APITrust(.file(files.ca)), try APITrust(.system))
         var configuration = HTTPAPIConfiguration(port: 0)
         configuration.security = security
@@ -30,13 +32,12 @@ import Testing
             #expect(try await get("https://127.0.0.1:\(port)/health", try APITrust(.here(files.ca))) == 200)
 
             try files.issue("IP:127.0.0.1")
-            try security.use(certificate: files.certificate, privateKey: files.key)
+            try security.reload()
             #expect(try await get("https://127.0.0.1:\(port)/health", ca) == 200)
             // A key that belongs to another certificate is refused, and what was there goes on.
-            let (certificate, key) = (files.certificate, files.key)
-            try Lab.run("openssl", ["genpkey", "-algorithm", "ED25519", "-out", key])
-            #expect(throws: APISecurity.Failure.self) {
-                try security.use(certificate: certificate, privateKey: key)
+            try Lab.run("openssl", ["genpkey", "-algorithm", "ED25519", "-out", files.key])
+            #expect(throws: CertificateFailure.self) {
+                try security.reload()
             }
             #expect(try await get("https://127.0.0.1:\(port)/health", ca) == 200)
         }
@@ -47,7 +48,7 @@ import Testing
         let files = try TestCertificates()
         defer { files.remove() }
         var configuration = HTTPAPIConfiguration(port: 0)
-        configuration.security = try APISecurity(certificate: files.certificate, privateKey: files.key)
+        configuration.security = try ServerCertificate(certificate: files.certificate, privateKey: files.key)
         let ca = files.ca
         try await withService(configuration, FakeCluster()) { port in
             func get(upTo version: String) async throws -> String {
@@ -70,7 +71,7 @@ import Testing
         defer { files.remove() }
         let secret = "what the members share"
         var leading = HTTPAPIConfiguration(port: 0, clusterSecret: APIToken(secret))
-        leading.security = try APISecurity(certificate: files.certificate, privateKey: files.key)
+        leading.security = try ServerCertificate(certificate: files.certificate, privateKey: files.key)
         let ca = files.ca
         try await withService(leading, FakeCluster()) { leader in
             let target = ForwardTarget(baseURL: "https://127.0.0.1:\(leader)", secret: secret)
@@ -89,11 +90,11 @@ import Testing
 
     @Test("Files that are not there or no certificates are named")
     func badFiles() throws {
-        let missing = #expect(throws: APISecurity.Failure.self) {
-            try APISecurity(certificate: "/nowhere/api.pem", privateKey: "/nowhere/api.key")
+        let missing = #expect(throws: CertificateFailure.self) {
+            try ServerCertificate(certificate: "/nowhere/api.pem", privateKey: "/nowhere/api.key")
         }
         #expect(missing?.description.contains("/nowhere/api.pem") == true)
-        #expect(throws: APISecurity.Failure.self) { try APITrust(.file("/etc/hostname")) }
+        #expect(throws: CertificateFailure.self) { try APITrust(.file("/etc/hostname")) }
     }
 
     private func get(_ url: String, _ trust: APITrust?) async throws -> Int {

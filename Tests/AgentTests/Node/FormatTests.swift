@@ -1,4 +1,5 @@
 import ClusterCore
+import Cryptography
 import Foundation
 import LabSupport
 import NIOCore
@@ -51,13 +52,13 @@ import Testing
         let files = FolderStore(folder)
         func open(_ object: ByteBuffer, secret: String?) throws -> [UInt8] {
             try files.put("log/x", Array(object.readableBytesView))
-            return try SealedStore(files, secret: secret).get("log/x")
+            return try SealedStore(store: files, keys: secret.map { [MasterKey(secret: $0)] } ?? []).get("log/x")
         }
         try Recorded.check(
             [1, 2, 3],
             "57534241434b5550 01 00 945cab8d58d04c87d61029879a5b3bdd787d751772cbd3c30c39ad98134407bb 010203",
             write: {
-                try SealedStore(files, secret: nil).put("log/x", $0)
+                try SealedStore(store: files, keys: []).put("log/x", $0)
                 $1.writeBytes(try files.get("log/x"))
             }, read: { try open($0, secret: nil) })
         try Recorded.check(

@@ -34,6 +34,14 @@ import Testing
         }
     }
 
+    @Test func theHostNameIsTheDefaultName() throws {
+        try inFolder { folder in
+            try run(["--output", folder.path + "/w.toml"])
+            let configuration = try ConfigurationReader.read(path: folder.path + "/w.toml", environment: [:])
+            #expect(ProcessInfo.processInfo.hostName.hasPrefix(configuration.node.id) && configuration.notices.isEmpty)
+        }
+    }
+
     @Test func nothingIsOverwrittenUnlessForced() throws {
         try inFolder { folder in
             let file = folder.appendingPathComponent("w.toml").path

@@ -57,10 +57,18 @@ import Testing
         lines += [starting, Self.corrupt, ready]
         try write()
         #expect(log.readFindings().isEmpty)
-        // The file is rotated.
+        // The file is truncated.
         lines = [Self.corrupt]
         try write()
         #expect(log.readFindings().count == 1 && log.readFindings().isEmpty)
+        // The server reports something just before the file is renamed, and again after.
+        lines.append(Self.corrupt)
+        try write()
+        try FileManager.default.moveItem(atPath: path, toPath: path + ".1")
+        defer { unlink(path + ".1") }
+        try write()
+        #expect(log.readFindings().count == 3)
+        #expect(ErrorLog(path: path).readFindings().count == 2)
     }
 }
 

@@ -5,6 +5,7 @@ import MariaDBClient
 import MariaDBWire
 import NIOCore
 import Statements
+import TLS
 import Testing
 
 @testable import Proxy
@@ -104,7 +105,9 @@ import Testing
         let files = try TestCertificates()
         defer { files.remove() }
         try await withProxy {
-            do { try $0.useTLS(certificate: files.certificate, privateKey: files.key) } catch { Issue.record(error) }
+            do { $0.tls = try ServerCertificate(certificate: files.certificate, privateKey: files.key) } catch {
+                Issue.record(error)
+            }
             $0.requiresTLS = true
         } _: { fixture in
             let lines = try await mariadb(

@@ -1,4 +1,5 @@
 import ClusterCore
+import Cryptography
 import DiskSimulation
 import Foundation
 import LabSupport
@@ -51,7 +52,7 @@ struct ModelRun {
         options.groupBytesMax = random.int(1000...5000)
         options.openFilesMax = random.int(1...3)
         options.reservesSpace = random.chance(80)
-        if seed.isMultiple(of: 3) { options.cipher = LogCipher(secrets: ["a key"]) }
+        if seed.isMultiple(of: 3) { options.cipher = LogCipher(active: MasterKey(secret: "a key")) }
     }
 
     mutating func perform(steps: Int) throws {

@@ -64,7 +64,7 @@ import Testing
         #expect(throws: SecurityError.self) { try CertificateRequest(pem: request("a b")) }
         #expect(throws: SecurityError.self) { try CertificateRequest(pem: request("../x")) }
         #expect(throws: SecurityError.self) {
-            try CertificateRequest(pem: request(hosts: (0..<17).map { "host\($0)" }))
+            try CertificateRequest(pem: request(hosts: (0...CertificateRequest.hostsMax).map { "host\($0)" }))
         }
         #expect(throws: SecurityError.self) { try CertificateRequest(pem: String(repeating: "x", count: 9_000)) }
     }

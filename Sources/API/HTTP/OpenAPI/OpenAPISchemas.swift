@@ -247,7 +247,8 @@ enum OpenAPISchemas {
             {"type":"object","properties":{"member":{"type":"string"},"last_copy":{"type":["string","null"]},"logged_through_lsn":{"type":["integer","null"]},
             "logged_at":{"type":["string","null"]},"restorable_since":{"type":["string","null"]},"restorable_until":{"type":["string","null"]},
             "proven_at":{"type":["string","null"]},"proof_failure":{"type":["string","null"]},"copying_mb":{"type":["integer","null"]},
-            "waiting":{"type":["string","null"]},"failure":{"type":["string","null"]}}}
+            "waiting":{"type":["string","null"]},"failure":{"type":["string","null"]},"key":{"type":["string","null"]},
+            "warnings":{"type":["array","null"],"items":{"type":"string"}}}}
             """#
         ),
         (

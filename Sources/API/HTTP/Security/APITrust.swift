@@ -13,6 +13,14 @@ public final class APITrust: Sendable {
         case cluster(String)
         /// As `system` or `file`, for a server on this machine, which is dialled by an address that no certificate names.
         case here(String?)
+
+        public var file: String? {
+            switch self {
+            case .system: nil
+            case .file(let path), .cluster(let path): path
+            case .here(let path): path
+            }
+        }
     }
 
     /// The context is made when it is first needed: reading the system's authorities takes longer than most commands.
@@ -20,13 +28,13 @@ public final class APITrust: Sendable {
     public let roots: Roots
 
     /// Reads the file; blocks.
-    public init(_ roots: Roots) throws(APISecurity.Failure) {
+    public init(_ roots: Roots) throws(CertificateFailure) {
         self.roots = roots
         current = Mutex((try Self.trust(roots), nil))
     }
 
     /// Reads the file again; when it can't be used what was read before stays.
-    public func reload() throws(APISecurity.Failure) {
+    public func reload() throws(CertificateFailure) {
         let fresh = try Self.trust(roots)
         current.withLock { $0 = (fresh, nil) }
     }
@@ -41,7 +49,7 @@ public final class APITrust: Sendable {
         }
     }
 
-    private static func trust(_ roots: Roots) throws(APISecurity.Failure) -> TLSContext.Trust {
+    private static func trust(_ roots: Roots) throws(CertificateFailure) -> TLSContext.Trust {
         do {
             switch roots {
             case .system: return .signedForHost(by: .system())
@@ -50,6 +58,6 @@ public final class APITrust: Sendable {
             case .here(nil): return .signed(by: .system())
             case .here(let path?): return .signed(by: .system(and: try Certificate.all(inFile: path)))
             }
-        } catch { throw APISecurity.Failure(description: "the authorities can't be read: \(error)") }
+        } catch { throw CertificateFailure("the authorities can't be read: \(error)") }
     }
 }

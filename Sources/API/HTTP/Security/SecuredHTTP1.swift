@@ -10,11 +10,11 @@ struct SecuredHTTP1: ServerChildChannel {
     typealias Value = HTTP1Channel.Value
 
     let plain: HTTP1Channel
-    let security: APISecurity
+    let security: ServerCertificate
 
     func setup(channel: any Channel, logger: Logger) -> EventLoopFuture<Value> {
         channel.eventLoop.makeCompletedFuture {
-            try channel.pipeline.syncOperations.addHandler(TLSHandler(accepting: security.current))
+            try channel.pipeline.syncOperations.addHandler(TLSHandler(accepting: security.current.context))
         }.flatMap { plain.setup(channel: channel, logger: logger) }
     }
 
@@ -23,7 +23,7 @@ struct SecuredHTTP1: ServerChildChannel {
 
 extension HTTPServerBuilder {
     /// - Parameter security: nil for plain HTTP.
-    static func api(_ security: APISecurity?, idleTimeout: TimeAmount) -> HTTPServerBuilder {
+    static func api(_ security: ServerCertificate?, idleTimeout: TimeAmount) -> HTTPServerBuilder {
         HTTPServerBuilder { responder in
             let plain = HTTP1Channel(
                 responder: responder,

@@ -1,0 +1,112 @@
+import ClusterCore
+import Foundation
+
+/// What a destination holds. Listing, restoring and pruning all decide from this.
+package struct BackupInventory: Sendable {
+    /// The copies with a readable record, the oldest first.
+    package var copies: [BackupRecord] = []
+    /// The ids of those copies that lack a part.
+    var incomplete: Set<String> = []
+    /// Why the record of a copy cannot be read, by its id.
+    package var unreadable: [String: String] = [:]
+    /// The ids of copies without a record.
+    var unfinished: [String] = []
+    var log: [LogPiece] = []
+    var storedEnd: StoredLogEnd?
+
+    /// The copies that have all their parts and their log.
+    var chains: [BackupChain] { BackupChain.find(copies.filter { !incomplete.contains($0.id) }, log) }
+
+    /// Why a copy cannot be restored, by its id.
+    package var unusable: [String: String] {
+        let usable = Set(chains.flatMap(\.copies).map(\.id))
+        return copies.filter { !usable.contains($0.id) }.reduce(into: unreadable) { reasons, copy in
+            reasons[copy.id] = "a part of \(incomplete.contains(copy.id) ? "its data" : "the log") is missing"
+        }
+    }
+
+    /// The newest log entry that any object says was stored.
+    var newestEntry: (era: UInt64, lsn: LSN)? {
+        var known: [(era: UInt64, lsn: LSN)] = log.map { ($0.era, $0.last) } + copies.map { ($0.era, $0.end) }
+        if let storedEnd { known.append((storedEnd.era, storedEnd.lsn)) }
+        return known.max(by: <)
+    }
+}
+
+extension BackupCatalog {
+    /// Reads in the opposite order of writing, so that whatever an object refers to is found although backups continue.
+    package func inventory() throws -> BackupInventory {
+        var inventory = BackupInventory(storedEnd: try ifReadable(storedEnd))
+        let names = Set(try store.list("copies/"))
+        let ids = names.map { $0.split(separator: "/") }.filter { $0.count > 2 }.map { String($0[1]) }
+        for id in Set(ids).sorted() {
+            let name = Self.recordName(id)
+            guard try names.contains(name) || store.has(name) else {
+                inventory.unfinished.append(id)
+                continue
+            }
+            do {
+                let record = try JSONDecoder().decode(BackupRecord.self, from: Data(try store.get(name)))
+                inventory.copies.append(record)
+                let parts = stride(from: 1, through: record.parts, by: 1).map(copy(id).name)
+                // The copy may have been finished since the listing.
+                if !names.isSuperset(of: parts), try !Set(store.list("copies/\(id)/")).isSuperset(of: parts) {
+                    inventory.incomplete.insert(id)
+                }
+            } catch let error as BackupError where error.isUnreadable {
+                inventory.unreadable[id] = error.description
+            }
+        }
+        // Ids come from the members' clocks, which may be wrong.
+        inventory.copies.sort { ($0.era, $0.position.lsn, $0.id) < ($1.era, $1.position.lsn, $1.id) }
+        inventory.log = try store.list(LogPiece.folder).compactMap { LogPiece(name: $0) }.sorted()
+        return inventory
+    }
+
+    // MARK: Deleting
+
+    /// Deletes unfinished copies, copies that `keep` newer restorable ones replace, and the log that only those needed.
+    ///
+    /// Nothing is deleted because something else is absent from a listing: each deletion rests on objects that were seen.
+    ///
+    /// - Parameter current: The id of the copy in progress. An unfinished one that was begun later is another member's.
+    func prune(keep: Int, current: String) throws {
+        try store.removeUnfinished()
+        let inventory = try inventory()
+        for id in inventory.unfinished where try id < current && !store.has(Self.recordName(id)) { try delete(id) }
+
+        let kept = inventory.chains.flatMap(\.copies).suffix(keep)
+        guard kept.count == keep, let oldest = kept.first else { return }
+        for copy in inventory.copies.prefix(while: { $0.id != oldest.id }) { try delete(copy.id) }
+        let replaced = inventory.unreadable.keys.filter { id in kept.allSatisfy { id < $0.id } }
+        for id in replaced { try delete(id) }
+        // The others may become readable with their key, and it is unknown which log they need.
+        guard replaced.count == inventory.unreadable.count else { return }
+        for piece in inventory.log where (piece.era, piece.last) <= (oldest.era, oldest.position.lsn) {
+            try store.delete(piece.name)
+        }
+    }
+
+    /// Deletes a copy that an administrator names.
+    ///
+    /// - Parameter evenTheLast: Whether no restorable copy need remain.
+    package func delete(_ id: String, evenTheLast: Bool) throws {
+        let inventory = try inventory()
+        // Any other text could name the folder of all copies, or one outside.
+        guard (inventory.copies.map(\.id) + inventory.unreadable.keys + inventory.unfinished).contains(id) else {
+            throw BackupError("there is no backup `\(id)`; see `wolfscale backup list`")
+        }
+        let hasOther = inventory.chains.flatMap(\.copies).contains { $0.id != id }
+        guard evenTheLast || hasOther || inventory.unfinished.contains(id) else {
+            throw BackupError(
+                "\(id) is the only backup, or no other can be restored. Run `wolfscale backup now` first, or add --yes")
+        }
+        try delete(id)
+    }
+
+    /// The record goes first, so that no reader takes the rest for a complete copy.
+    private func delete(_ id: String) throws {
+        try store.delete(Self.recordName(id))
+        for name in try store.list("copies/\(id)/") { try store.delete(name) }
+    }
+}

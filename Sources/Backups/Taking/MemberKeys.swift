@@ -1,0 +1,62 @@
+import ClusterCore
+import Cryptography
+import NodeRuntime
+import ReplicatedLog
+
+/// The keys with which this member and the others can read backups.
+@NodeLoop
+package final class MemberKeys {
+    private let context: NodeContext
+    package var ring: KeyRing
+    /// The last report of each member that makes backups. It is kept while that member restarts.
+    private var reported: [NodeNumber: [String]?] = [:]
+
+    init(_ context: NodeContext) {
+        self.context = context
+        ring = KeyRing(context.configuration)
+    }
+
+    /// The preferred key comes first.
+    var ownIDs: [String] { policy.own.map { "\($0.id)" } }
+
+    func update() {
+        for (member, report) in context.reports
+        where report.content.backupKeys != nil || report.content.canMakeBackups == true {
+            reported[member] = .some(report.content.backupKeys)
+        }
+    }
+
+    /// Reads the files again if the one for backups was unreadable.
+    func retry() async throws {
+        guard (try? ring.backupKeys()) == nil else { return }
+        ring = try await BlockingThread.run("keys") { [configuration = context.configuration] in KeyRing(configuration)
+        }
+    }
+
+    var policy: BackupKeyPolicy {
+        var policy = BackupKeyPolicy(own: (try? ring.backupKeys()) ?? [])
+        for member in context.others { policy.others[member.id] = reported[member.number] }
+        return policy
+    }
+
+    /// Whether a catalog was opened with the present keys, and writes as the policy wants.
+    func isCurrent(_ catalog: BackupCatalog) -> Bool {
+        let (store, policy) = (catalog.store, policy)
+        return store.keys.map(\.id) == ring.all.map(\.id) && store.writesFormat1 == policy.hasEarlierRelease
+            && policy.choose(current: store.writeKey, isNew: false)?.id == catalog.currentKey
+    }
+
+    /// - Parameter current: The id of the key that encrypts new backups.
+    func warnings(current: String?) -> [String] {
+        var all = policy.others.compactMapValues { $0 }
+        all[context.identity.nodeID] = ownIDs
+        let wanted = Set(([current] + all.values.map(\.first)).compactMap(\.self))
+        return wanted.sorted().compactMap { key in
+            let lacking = all.filter { !$0.value.contains(key) }.keys.sorted()
+            guard !lacking.isEmpty, lacking.count < all.count else { return nil }
+            let effect = key == current ? "so backups cannot be made or restored there" : "so backups do not use it yet"
+            return
+                "the backup key \(key) is missing on \(lacking.joined(separator: ", ")), \(effect). Give all hosts the same key file; see `wolfscale keys`"
+        }
+    }
+}

@@ -1,0 +1,86 @@
+import Foundation
+import Glibc
+import Keeper
+import MariaDBClient
+import NodeRuntime
+
+/// A service of systemd, with the sockets that start it: Debian's `mariadb.socket` takes the server's port at each boot.
+struct SystemService {
+    let name: String
+    let sockets: [String]
+
+    init(name: String) throws {
+        self.name = name
+        sockets = try Self.property("TriggeredBy", of: name).split(separator: " ").map(String.init)
+    }
+
+    func switchOff() throws { try ManagedServer.run("/bin/systemctl", ["disable", "--now", name] + sockets) }
+
+    func switchOn() throws {
+        try ManagedServer.run("/bin/systemctl", ["enable", name] + sockets)
+        try ManagedServer.run("/bin/systemctl", ["start", name])
+    }
+
+    static func property(_ property: String, of name: String) throws -> String {
+        try ManagedServer.run("/bin/systemctl", ["show", "-p", property, "--value", name])
+            .trimmingCharacters(in: .whitespacesAndNewlines)
+    }
+}
+
+/// The agent's packaged service.
+struct AgentService {
+    private static let dropInFolder = "/etc/systemd/system/wolfscale.service.d"
+    private static let dropIn = dropInFolder + "/database-socket.conf"
+    private static let startTimeout = Duration.seconds(300)
+
+    /// Nil unless systemd runs, the unit is installed, and it would read this file.
+    init?(reading file: String) {
+        let exists = { (path: String) in FileManager.default.fileExists(atPath: path) }
+        guard exists("/run/systemd/system"),
+            ["/etc", "/usr/lib", "/lib"].contains(where: { exists($0 + "/systemd/system/wolfscale.service") }),
+            ["/etc", "/opt"].contains(where: {
+                $0 + "/wolfscale/wolfscale.toml" == URL(filePath: file).standardizedFileURL.path
+            })
+        else { return nil }
+    }
+
+    /// The folder of a socket such as `/run/mysqld/mysqld.sock`. It vanishes at each boot, so systemd must create it for the agent.
+    static func runtimeDirectory(of socket: String) -> String? {
+        socket.wholeMatch(of: #/(?:/var)?/run/((?:mysql|mariadb)[\w.-]*)/[^/]+/#).map { String($0.1) }
+    }
+
+    /// Returns when the database takes writes.
+    func start(_ configuration: Configuration) throws {
+        if let directory = configuration.database.socket.flatMap(Self.runtimeDirectory) {
+            try DurableFile.makeDirectory(Self.dropInFolder, mode: 0o755)
+            let text =
+                "# The folder of database.socket.\n[Service]\nRuntimeDirectory=\(directory)\nRuntimeDirectoryPreserve=yes\n"
+            try DurableFile.write(text, to: Self.dropIn, mode: 0o644)
+            try ManagedServer.run("/bin/systemctl", ["daemon-reload"])
+        }
+        try ManagedServer.run("/bin/systemctl", ["enable", "--now", "wolfscale"])
+        let login = SQLConfiguration(address: configuration.sqlAddress, user: NSUserName())
+        let log = ServerPaths(dataDirectory: configuration.node.dataDirectory).errorLog
+        let deadline = ContinuousClock.now + Self.startTimeout
+        while (try? SQLSession(login).query("SELECT \(SQLSession.isReadOnly)").scalar) != "0" {
+            // The service's sandbox may hide a file that the trial could read.
+            let hasAborted =
+                FileManager.default.contents(atPath: log)?.firstRange(of: Data("[ERROR] Aborting".utf8)) != nil
+            guard !hasAborted, ContinuousClock.now < deadline else {
+                throw CommandFailure("the agent's database takes no writes; see `journalctl -u wolfscale` and \(log)")
+            }
+            usleep(100_000)
+        }
+    }
+
+    /// Undoes ``start(_:)``.
+    func remove(_ paths: ServerPaths) throws {
+        try ManagedServer.run("/bin/systemctl", ["disable", "--now", "wolfscale"])
+        try DurableFile.remove(Self.dropIn)
+        try ManagedServer.run("/bin/systemctl", ["daemon-reload"])
+        // An agent that has crashed leaves its server running.
+        guard let server = ServerProcess.adopt(pidFile: paths.pidFile, marker: paths.marker) else { return }
+        server.signal(SIGKILL)
+        while server.isRunning { usleep(10_000) }
+    }
+}

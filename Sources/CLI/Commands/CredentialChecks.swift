@@ -1,0 +1,136 @@
+import Agent
+import Backups
+import ClusterCore
+import Cryptography
+import Foundation
+import NodeRuntime
+import ReplicatedLog
+import WANLink
+
+/// Loads passwords, tokens, keys and certificates with the code that the agent uses at its start.
+struct CredentialChecks {
+    let configuration: Configuration
+
+    func run() -> [Check] {
+        var checks = Check.failure("database.password_file") { _ = try configuration.databasePassword() }
+        checks += Check.failure("api.token_file") { _ = try configuration.apiToken() }
+        checks += listeners() + permissions()
+        guard configuration.use == .node else { return checks }
+        checks += Check.failure("api.tokens") {
+            _ = try APITokenFile(dataDirectory: configuration.node.dataDirectory).read()
+        }
+        return checks + TLSChecks(configuration).run() + keys()
+    }
+
+    private func listeners() -> [Check] {
+        do {
+            var checks = try ServiceTLS(configuration).expiryWarnings.map { Check("tls", .warning, $0) }
+            if configuration.use == .node, configuration.api.enabled, let files = configuration.apiCertificate {
+                checks.append(Check("api.tls", .ok, "the HTTP API speaks TLS with \(files.certificate)"))
+            }
+            return checks
+        } catch {
+            let setting = ["api.tls_ca", "api.tls"].first(where: "\(error)".contains)
+            return [Check(setting ?? "tls", .failed, "\(error)")]
+        }
+    }
+
+    private func keys() -> [Check] {
+        let ring = KeyRing(configuration)
+        let problems = KeyRing.Source.allCases.compactMap { source in
+            ring.problems[source].map { Check(source.rawValue, .failed, $0.description) }
+        }
+        guard problems.isEmpty else { return problems }
+        return Check.failure("keys") { try ring.checkLog(.newestSegment) } + backups(ring)
+    }
+
+    /// A destination that does not answer is only a warning, because the agent starts without it.
+    private func backups(_ ring: KeyRing) -> [Check] {
+        guard configuration.makesBackups else { return [] }
+        do {
+            let catalog = try configuration.openBackups(keys: ring)
+            let own = try? StoredLog.metadata(in: configuration.node.dataDirectory + "/wal")?.identity.clusterID
+            if let own, let owner = catalog.clusterID, owner != own {
+                return [
+                    Check("backups", .warning, "backup.destination holds backups of another cluster: set another one")
+                ]
+            }
+            return try catalog.inventory().unusable.sorted(by: <).map {
+                Check("backups", .warning, "the backup \($0.key) cannot be restored: \($0.value)")
+            }
+        } catch {
+            let isUnreadable = (error as? BackupError)?.isUnreadable == true
+            return [Check("backups", isUnreadable ? .failed : .warning, "backup.destination: \(error)")]
+        }
+    }
+
+    private func permissions() -> [Check] {
+        var secrets = [
+            configuration.database.passwordFile, configuration.api.tokenFile, configuration.api.tlsPrivateKey,
+            configuration.proxy.tlsPrivateKey, configuration.relay.tlsPrivateKey, configuration.node.encryptionKeyFile,
+            configuration.backup.encryptionKeyFile,
+        ].compactMap(\.self)
+        var files =
+            secrets
+            + [
+                configuration.file, configuration.api.tlsCertificate, configuration.api.tlsCA,
+                configuration.proxy.tlsCertificate,
+                configuration.proxy.databaseTLSCA, configuration.relay.tlsCertificate,
+            ].compactMap(\.self)
+        if configuration.usesTLS {
+            let tls = configuration.tlsFiles
+            secrets += [tls.privateKey, tls.caKey]
+            files += [tls.ca, tls.certificate, tls.privateKey]
+        }
+        let exposed = secrets.filter { (AgentLock.mode(of: $0) ?? 0) & 0o077 != 0 }
+        let checks = exposed.map { Check("permissions", .warning, "\($0) can be read by others; chmod 600 \($0)") }
+
+        // Root can read everything, so `sudo wolfscale validate` would miss the usual reason for a failed start.
+        let folder = configuration.use == .node ? configuration.node.dataDirectory : configuration.file ?? "/"
+        guard geteuid() == 0, let agent = SystemUser(owning: folder), agent.name != "root" else { return checks }
+        return checks
+            + files.filter { FileManager.default.fileExists(atPath: $0) && !agent.may(.read, $0) }.map {
+                Check(
+                    "permissions", agent.name == SystemUser.service ? .failed : .warning,
+                    "the user \(agent.name) cannot read \($0); run `chown \(agent.name): \($0)`, and check the folders above it"
+                )
+            }
+    }
+}
+
+extension Check {
+    /// A failed check if `body` throws, and otherwise none.
+    static func failure(_ name: String, _ body: () throws -> Void) -> [Check] {
+        do { try body() } catch { return [Check(name, .failed, "\(error)")] }
+        return []
+    }
+}
+
+/// Whether the certificates that the configuration asks for can be used.
+struct TLSChecks {
+    let configuration: Configuration
+    var now = Date()
+
+    init(_ configuration: Configuration, now: Date = Date()) {
+        self.configuration = configuration
+        self.now = now
+    }
+
+    func run() -> [Check] {
+        if let problem = configuration.bindingProblem {
+            return [Check("node.bind_address", .failed, "node.bind_address: \(problem)")]
+        }
+        guard configuration.usesTLS else { return [] }
+        let files = configuration.tlsFiles
+        var checks: [Check] = []
+        do {
+            let material = try TLSLoader.load(files, node: configuration.node.id, now: now)
+            let left = material.certificate.daysLeft(at: now)
+            let text = "the members talk TLS; the certificate of \(configuration.node.id) ends in \(left) days"
+            checks.append(
+                CertificateExpiry.warning(material, now: now).map { Check("tls", .warning, $0) }
+                    ?? Check("tls", .ok, text))
+        } catch { checks.append(Check("tls", .failed, error.description)) }
+        return checks
+    }
+}

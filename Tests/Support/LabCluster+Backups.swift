@@ -1,0 +1,56 @@
+import Foundation
+import Glibc
+import MariaDBClient
+
+extension LabCluster {
+    /// Waits until everything that is committed can be restored.
+    public func waitUntilBackedUp() throws {
+        let committed = try leader().status().log.committedLsn
+        try Lab.eventually("the log is backed up", every: .milliseconds(100)) {
+            let backup = try leader().status().backup
+            return backup?.lastCopy != nil && backup?.loggedThroughLsn ?? 0 >= committed
+        }
+    }
+
+    /// Runs a command with `--json` that prints one object on each line.
+    public func objects(_ node: LabNode, _ arguments: [String]) throws -> [[String: Any]] {
+        try command(node, arguments + ["--json"]).split(separator: "\n").compactMap {
+            try JSONSerialization.jsonObject(with: Data($0.utf8)) as? [String: Any]
+        }
+    }
+
+    /// Restores a backup into a scratch server with the configuration of `node`.
+    ///
+    /// - Returns: the result of `query` there, and what the command printed.
+    public func restore(at node: LabNode, _ arguments: [String] = [], query: String) throws -> (
+        value: String?, output: String
+    ) {
+        let (directory, log) = (folder + "/restored", folder + "/restored.log")
+        let command = [node.agent, "restore", "--config", node.configuration, "--inspect", "--data-dir", directory]
+        let process = try Child(node.prefix + command + arguments, output: .file(log))
+        defer {
+            process.end(SIGHUP)
+            for path in [directory, log] { try? FileManager.default.removeItem(atPath: path) }
+        }
+        let output = { try String(contentsOfFile: log, encoding: .utf8) }
+        try Lab.eventually("the backup is restored", within: .seconds(240), every: .milliseconds(100)) {
+            try !process.isRunning || output().contains("everything is there")
+        }
+        guard process.isRunning else { throw LabError(try output()) }
+        let password = try String(contentsOfFile: directory + "/run/agent-password", encoding: .utf8)
+        let login = SQLConfiguration(
+            address: .unix(directory + "/run/mariadbd.sock"), user: "wolfscale_agent", password: password,
+            connectTimeout: .seconds(60))
+        return (try SQLSession(login).query(query).scalar, try output())
+    }
+
+    /// Restarts an agent with its database, after `wolfscale validate` has passed.
+    public func restart(_ node: LabNode) throws {
+        try command(node, ["validate"])
+        node.endAgent()
+        try node.start(.again)
+        try Lab.eventually("\(node.id) serves again") {
+            ["primary", "replica"].contains(try node.status().database.state)
+        }
+    }
+}
