@@ -254,7 +254,8 @@ let package = Package(
         .testTarget(
             name: "AgentTests",
             dependencies: [
-                "API", "APIModel", "Agent", "Backups", "ClusterCore", "Importer", "Keeper", "LabSupport",
+                "API", "APIModel", "Agent", "Backups", "ClusterCore", "Cryptography", "Importer", "Keeper",
+                "LabSupport",
                 "MariaDBClient", "MariaDBWire", "NodeRuntime", "Probes", "Proxy", "ReplicatedLog", "Tables",
                 "Verification", "WANLink",
             ], swiftSettings: strict),

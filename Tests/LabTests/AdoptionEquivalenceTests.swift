@@ -53,6 +53,7 @@ extension LabTests {
                     echo "1;$(openssl rand -hex 32)" >../keys
                     """,
                 statements: [
+                    "GRANT ALL ON shop.* TO clerk@'127.0.0.1' IDENTIFIED BY 'pw'",
                     "CREATE USER cron@localhost IDENTIFIED VIA unix_socket", "INSTALL SONAME 'simple_password_check'",
                     "SET GLOBAL simple_password_check_other_characters = 0",
                 ], differences: ["these accounts can log in to the server, but not through the proxy: cron@localhost"]),
@@ -124,7 +125,8 @@ extension LabTests {
                 try Lab.eventually("the server takes writes") {
                     try server.session().query("SELECT @@read_only").scalar == "0"
                 }
-                #expect(try answers() == before.answers)
+                let after = try answers()
+                #expect(after == before.answers)
 
                 let state = /gtid_\w+_(pos|state)|server_uid|relay_log/
                 try Lab.eventually("all other variables are equal", within: .seconds(20)) {

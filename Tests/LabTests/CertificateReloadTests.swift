@@ -34,7 +34,7 @@ extension LabTests {
         @Test func allListenersOfABridgeTakeTheCertificatesOfACompany() throws {
             let pki = try CompanyPKI()
             let relayPort = try FreePort.take()
-            let files = ["tls_certificate = \"own.pem\"", "tls_private_key = \"own.key\""]
+            let files = ["tls_certificate = \"listener.pem\"", "tls_private_key = \"own.key\""]
             let settings = [
                 "tls": [
                     "ca = \"\(pki.folder)/issuing.pem\"", "certificate = \"own.pem\"", "private_key = \"own.key\"",
@@ -45,6 +45,7 @@ extension LabTests {
             try BridgeTests.run(lab) {
                 let agent = lab.agentA
                 agent.prefix = ["env", "WOLFSCALE_RELAY_BIND_ADDRESS=127.0.0.1:\(relayPort)"]
+                for agent in lab.agents { symlink("own.pem", agent.folder + "/listener.pem") }
                 let validate = ["validate", "--config", agent.configuration]
                 try pki.issue(for: agent, name: "web", usage: "serverAuth")
                 #expect(try Lab.run(Lab.agent, validate, expecting: 1).output.contains("serverAuth and clientAuth"))
@@ -84,7 +85,7 @@ extension LabTests {
                     try agent.warnings().ranges(of: "the old ones stay in use").count == 4
                 }
                 try requireEverywhere("second")
-                try lab.a.nodes[0].client().query("INSERT INTO appends VALUES (1, 'a1', 'row')")
+                try lab.a.nodes[0].client().query("CREATE TABLE t (id INT PRIMARY KEY)")
                 try lab.waitUntilEqualPositions(from: lab.a)
             }
             withExtendedLifetime(pki) {}

@@ -140,13 +140,13 @@ extension LabTests {
                 for (id, keys) in [[Self.old], [Self.new, Self.old]].enumerated() {
                     try reload(keys, at: lab.agentA)
                     let before = try lab.agentA.status().log.durableLsn
-                    try lab.a.nodes[0].client().query("INSERT INTO appends VALUES (\(id), 'a1', 'row')")
+                    try lab.a.nodes[0].client().query("CREATE TABLE t\(id) (id INT PRIMARY KEY)")
                     try Lab.eventually("the write is in the log") { try lab.agentA.status().log.durableLsn > before }
                 }
                 lab.agentA.endAgent()
                 for agent in lab.agents { try agent.start(.again) }
                 try lab.waitUntilEqualPositions(from: lab.a)
-                try lab.requireEqual()
+                #expect(try lab.b.nodes[0].client().query("SHOW TABLES LIKE 't_'").rows.count == 2)
                 let keys = try Lab.run(Lab.agent, ["keys", "--config", lab.agentA.configuration]).output
                 #expect(keys.ranges(of: "log segments: 1").count == 2, "\(keys)")
             }

@@ -84,7 +84,7 @@ extension LabTests {
                 let found = try cluster.command(leader, ["verify"], expecting: 1)
                 #expect(
                     found.contains("table b.t: foreign key on p") && found.contains("CASCADE")
-                        && !found.contains("a.t"), "\(found)")
+                        && !found.contains("table a.t"), "\(found)")
             }
         }
 

@@ -69,11 +69,11 @@ import Testing
             let log = try SimulatedLog(disk, options: options)
             batches.append(try Self.batch(UInt64(sequence + 1)))
             try log.append(batches[sequence])
-            #expect(try log.log.read(from: LSN(1), bytesMax: .max) == batches)
+            #expect(try batches.flatMap { try log.log.read(from: $0.first, bytesMax: 1) } == batches)
             log.log.close()
         }
         let log = try SimulatedLog(disk, options: Self.options("two", "one"))
-        #expect(try log.log.read(from: LSN(1), bytesMax: .max) == batches)
+        #expect(try batches.flatMap { try log.log.read(from: $0.first, bytesMax: 1) } == batches)
     }
 
     /// Whoever can write to the disk, but has no key, must not be able to put one transaction in the place of another.

@@ -64,6 +64,11 @@ import Testing
         try Recorded.check(
             [1, 2, 3], "57534241434b5550 01 01 000102030405060708090a0b 43e816 51f7786317ae15161d599c21cdc7d889",
             write: nil, read: { try open($0, secret: String(repeating: "k", count: 32)) })
+        try Recorded.check(
+            [1, 2, 3],
+            "57534241434b5550 02 01 a4889e16 000102030405060708090a0b0c0d0e0f "
+                + "000102030405060708090a0b 77661a 6fadcb3526fde0ceef54c7823134f567",
+            write: nil, read: { try open($0, secret: String(repeating: "k", count: 32)) })
     }
 
     /// It is in a table of the cluster. A leader of another release may go on with the import.

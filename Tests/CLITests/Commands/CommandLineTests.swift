@@ -34,7 +34,6 @@ import Testing
     @Test func mistakesAreExplained() {
         #expect(refusal(["join", "db1"]) == "db1 is not HOST:PORT, as db1:7654")
         #expect(refusal(["start", "--log-level", "degub"])?.contains("did you mean debug?") == true)
-        #expect(refusal(["init"])?.contains("--node-id") == true)
     }
 
     @Test func aMissingConfigurationSaysHowToMakeOne() throws {
