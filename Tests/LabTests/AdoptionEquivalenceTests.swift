@@ -121,6 +121,9 @@ extension LabTests {
                     named.elementsEqual(example.differences) { $0.hasPrefix("- " + $1) } && !output.contains("warning:")
                 )
                 #expect(try !cluster.command(node, ["validate"]).contains("ignored"))
+                let written = try String(contentsOfFile: node.configuration, encoding: .utf8)
+                print(written.split(separator: "\n").filter { $0.hasPrefix("server_options") })
+                #expect(!written.contains("\"version="), "a pinned version would hide an upgrade")
                 try node.start(.again)
                 try Lab.eventually("the server takes writes") {
                     try server.session().query("SELECT @@read_only").scalar == "0"
@@ -138,6 +141,16 @@ extension LabTests {
                     guard unnamed.isEmpty else { throw LabError("\(unnamed)") }
                     return true
                 }
+
+                node.endAgent(SIGTERM)
+                let back = cluster.folder + "/back"
+                let released = try cluster.command(
+                    node, ["release", "--to", back + "/data", "--owner", NSUserName(), "--force"])
+                let options = released.components(separatedBy: "\n").dropFirst().prefix { $0.hasPrefix("  ") }
+                #expect(!options.joined().contains(node.dataDirectory))
+                let ordinary = try OrdinaryServer(back, options: Array(options))
+                defer { ordinary.end() }
+                #expect(try ordinary.session().query("SELECT COUNT(*) FROM shop.bill").scalar == "1")
             }
         }
 

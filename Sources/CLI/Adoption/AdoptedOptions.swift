@@ -151,5 +151,7 @@ enum VariableOwner {
     private static let defaultNames: Set = [
         "binlog_expire_logs_seconds", "expire_logs_days", "max_binlog_size", "max_connections", "max_relay_log_size",
         "proxy_protocol_networks", "back_log", "host_cache_size", "thread_cache_size", "open_files_limit",
+        // The binary log changes these. A pinned version would hide every later upgrade.
+        "ignore_db_dirs", "version",
     ]
 }

@@ -30,7 +30,7 @@ struct Adoption {
         let folder = URL(filePath: server.socket).deletingLastPathComponent().resolvingSymlinksInPath().path
         let staysInPlace = server.socket.hasPrefix("/") && !(folder + "/").hasPrefix(server.dataDirectory + "/")
         let isWritable =
-            (agent != nil && AgentService.runtimeDirectory(of: server.socket) != nil)
+            (agent != nil && SocketDirectory(of: server.socket) != nil)
             || SystemUser(name: owner ?? NSUserName()).may(.write, folder)
         if staysInPlace, isWritable { values["database.socket"] = .text(server.socket) }
         configuration = try ConfigurationReader.read(text: ConfigurationTemplate.render(values), file: file)
@@ -187,9 +187,7 @@ struct Adoption {
                 for name in ["master.info", "relay-log.info"] {
                     try DurableFile.remove(server.dataDirectory + "/" + name)
                 }
-                if let folder = configuration.database.socket.flatMap(AgentService.runtimeDirectory) {
-                    chown("/run/" + folder, before.user, before.group)
-                }
+                try SocketDirectory(of: configuration.database.socket)?.giveBack(to: "\(before.user)")
             }
             for name in ["/wal", "/state", AdoptedOptions.filesFolder] {
                 try DurableFile.remove(paths.dataDirectory + name)

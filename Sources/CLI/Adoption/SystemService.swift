@@ -29,8 +29,6 @@ struct SystemService {
 
 /// The agent's packaged service.
 struct AgentService {
-    private static let dropInFolder = "/etc/systemd/system/wolfscale.service.d"
-    private static let dropIn = dropInFolder + "/database-socket.conf"
     private static let startTimeout = Duration.seconds(300)
 
     /// Nil unless systemd runs, the unit is installed, and it would read this file.
@@ -44,20 +42,9 @@ struct AgentService {
         else { return nil }
     }
 
-    /// The folder of a socket such as `/run/mysqld/mysqld.sock`. It vanishes at each boot, so systemd must create it for the agent.
-    static func runtimeDirectory(of socket: String) -> String? {
-        socket.wholeMatch(of: #/(?:/var)?/run/((?:mysql|mariadb)[\w.-]*)/[^/]+/#).map { String($0.1) }
-    }
-
     /// Returns when the database takes writes.
     func start(_ configuration: Configuration) throws {
-        if let directory = configuration.database.socket.flatMap(Self.runtimeDirectory) {
-            try DurableFile.makeDirectory(Self.dropInFolder, mode: 0o755)
-            let text =
-                "# The folder of database.socket.\n[Service]\nRuntimeDirectory=\(directory)\nRuntimeDirectoryPreserve=yes\n"
-            try DurableFile.write(text, to: Self.dropIn, mode: 0o644)
-            try ManagedServer.run("/bin/systemctl", ["daemon-reload"])
-        }
+        try SocketDirectory(of: configuration.database.socket)?.take(for: SystemUser.service)
         try ManagedServer.run("/bin/systemctl", ["enable", "--now", "wolfscale"])
         let login = SQLConfiguration(address: configuration.sqlAddress, user: NSUserName())
         let log = ServerPaths(dataDirectory: configuration.node.dataDirectory).errorLog
@@ -73,11 +60,9 @@ struct AgentService {
         }
     }
 
-    /// Undoes ``start(_:)``.
+    /// Stops the agent and its server, and disables the service.
     func remove(_ paths: ServerPaths) throws {
         try ManagedServer.run("/bin/systemctl", ["disable", "--now", "wolfscale"])
-        try DurableFile.remove(Self.dropIn)
-        try ManagedServer.run("/bin/systemctl", ["daemon-reload"])
         // An agent that has crashed leaves its server running.
         guard let server = ServerProcess.adopt(pidFile: paths.pidFile, marker: paths.marker) else { return }
         server.signal(SIGKILL)

@@ -16,7 +16,8 @@ struct TrialServer {
 
     /// The variables that a trial on an empty database changes, because it runs beside the live server.
     static let replacedPrefixes = [
-        "innodb_buffer_pool", "large_page", "locked_in_memory", "event_scheduler", "extra_port",
+        "innodb_buffer_pool", "innodb_adaptive_hash_index_cells", "large_page", "locked_in_memory", "event_scheduler",
+        "extra_port",
     ]
 
     private static let startTimeout = Duration.seconds(600)

@@ -42,10 +42,14 @@ struct ReleaseCommand: ParsableCommand {
         }
         if !force { try requireEverythingApplied(directory, configuration) }
         try forgetReplication(paths.data)
+        let serverFiles = paths.dataDirectory + AdoptedOptions.filesFolder
+        try copyFiles(from: serverFiles, to: paths.data)
+        if geteuid() == 0 { try SocketDirectory(of: configuration.database.socket)?.giveBack(to: owner) }
         try move(paths.data)
         print("the data is in \(to). Put these lines under [mariadb] in the server's option file, and start it:")
         for option in configuration.database.serverOptions where option != "event_scheduler=OFF" {
-            print("  \(option)")
+            print(
+                "  " + option.replacing(serverFiles + "/", with: to + "/").replacing(paths.data + "/", with: to + "/"))
         }
         print("  log_bin=binlog")
         print("wolfscale-setup may have switched Debian's service off. To allow it again, run:")
@@ -77,6 +81,15 @@ struct ReleaseCommand: ParsableCommand {
         for name in try FileManager.default.contentsOfDirectory(atPath: data)
         where ["master.info", "relay-log.info", "multi-master.info"].contains(name) || name.hasPrefix("relay.") {
             try FileManager.default.removeItem(atPath: data + "/" + name)
+        }
+    }
+
+    /// The keys and certificates of an adopted server, which its next owner cannot read in the agent's directory.
+    private func copyFiles(from folder: String, to data: String) throws {
+        guard FileManager.default.fileExists(atPath: folder) else { return }
+        for name in try FileManager.default.contentsOfDirectory(atPath: folder) {
+            try DurableFile.write(
+                Array(try Data(contentsOf: URL(filePath: folder + "/" + name))), to: data + "/" + name)
         }
     }
 
