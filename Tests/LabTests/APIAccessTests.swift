@@ -234,7 +234,8 @@ extension LabTests {
             try MetricsCheck.requireTable(
                 metrics,
                 without: [
-                    "wolfscale_galera_", "wolfscale_bridge_", "wolfscale_proxy_member_", "wolfscale_backup_",
+                    "wolfscale_tls_listener_", "wolfscale_galera_", "wolfscale_bridge_", "wolfscale_proxy_member_",
+                    "wolfscale_backup_",
                     "wolfscale_verification_last_", "wolfscale_verification_differed_",
                 ])
             #expect(metrics.value("wolfscale_raft_is_leader") == 1 && metrics.value("wolfscale_database_writable") == 1)
