@@ -10,7 +10,7 @@ import Testing
         ]
         #expect(
             DataDirectoryInstaller.lasting(lines) == [
-                "--innodb_page_size=8k", "--loose-innodb-encrypt-tables=ON", "--plugin_load_add=file_key_management",
+                "--innodb_page_size=8k", "--loose_innodb_encrypt_tables=ON", "--plugin_load_add=file_key_management",
             ])
     }
 
