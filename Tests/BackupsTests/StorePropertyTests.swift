@@ -25,6 +25,21 @@ import Testing
         try history.verifyPruning()
         try history.verifyRecoveryAfterAnAttack()
     }
+
+    @Test func aCopyThatLacksAPartReplacesNoOlderOne() throws {
+        var history = try BackupHistory(seed: 1)
+        history.bucket.faults.refusesDeletes = true
+        while try history.open().inventory().copies.count < 2 { try history.step() }
+        history.bucket.faults = .init()
+        let catalog = try history.open()
+        let ids = try catalog.inventory().copies.map(\.id)
+        try catalog.store.delete(catalog.copy(ids[1]).name(1))
+
+        try catalog.prune(keep: 1, current: ids[1])
+        let point = try RestorePoint.find(.latest, in: catalog)
+        #expect(point.copy.id == ids[0])
+        try history.verify(point, in: catalog)
+    }
 }
 
 private struct BackupHistory {
