@@ -65,27 +65,22 @@ let package = Package(
         // The log, the wire protocols and the links. They do not import each other; Agent connects them.
         .target(
             name: "ReplicatedLog",
-            dependencies: ["ClusterCore", "CLZ4", "CChecksum", nioCore, logging, "Cryptography"],
+            dependencies: ["CChecksum", "CLZ4", "ClusterCore", "Cryptography", nioCore, logging],
             exclude: ["README.md"], swiftSettings: strict),
         .target(
             name: "MariaDBWire",
             dependencies: [
-                "Channels", "ClusterCore", "CZlib", "Statements", nioCore, nioPosix, logging,
-                "Cryptography", "TLS",
+                "CZlib", "Channels", "ClusterCore", "Cryptography", "Statements", "TLS", nioCore, nioPosix, logging,
             ],
             swiftSettings: strict),
         .target(name: "MariaDBClient", dependencies: ["CMariaDB"], swiftSettings: strict),
         .target(
             name: "WANLink",
             dependencies: [
-                "Channels", "ClusterCore", "CChecksum", "CLZ4", "CZstd", nioCore, nioPosix, "TLS",
-                "Cryptography", logging,
+                "CChecksum", "CZstd", "Channels", "ClusterCore", "Cryptography", "TLS", nioCore, nioPosix, logging,
             ],
             swiftSettings: strict),
         .target(name: "Probes", dependencies: ["ClusterCore", "MariaDBClient", logging], swiftSettings: strict),
-
-        // Reads, writes and sums the rows of tables, by SQL.
-        .target(name: "Tables", dependencies: ["ClusterCore", "MariaDBClient"], swiftSettings: strict),
 
         // What the HTTP API is asked and answers. Most modules need these types, and not the server.
         .target(name: "APIModel", dependencies: ["ClusterCore"], swiftSettings: strict),
@@ -95,67 +90,98 @@ let package = Package(
         .target(
             name: "Proxy",
             dependencies: [
-                "Channels", "ClusterCore", "CZlib", "MariaDBWire", "Probes", "Statements", logging, nioCore, nioPosix,
-                "TLS", "Cryptography",
-                .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
+                "CZlib", "Channels", "ClusterCore", "MariaDBWire", "Probes", "Statements", "TLS", logging, nioCore,
+                nioPosix, .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
             ],
             swiftSettings: strict),
         .target(
             name: "API",
             dependencies: [
                 "APIModel", "CConsole", "CLinux", "Channels", "ClusterCore", "Cryptography", "MariaDBClient", "Probes",
-                "Statements", "TLS", logging, nioCore, nioPosix,
-                .product(name: "Hummingbird", package: "hummingbird"),
+                "Statements", "TLS", logging, nioCore, nioPosix, .product(name: "Hummingbird", package: "hummingbird"),
                 .product(name: "NIOHTTP1", package: "swift-nio"),
             ],
             swiftSettings: strict),
 
-        // What all parts of a running node share: its configuration, its log, and the other members.
+        // The host, the settings, and what all jobs share.
         .target(
-            name: "NodeRuntime",
+            name: "Platform",
             dependencies: [
-                "APIModel", "CLinux", "CSQLite", "ClusterCore", "Cryptography", "MariaDBClient", "MariaDBWire",
-                "Probes", "Proxy",
-                "ReplicatedLog", "Statements", "Tables", "WANLink", deques, logging, nioCore, nioPosix,
-                .product(name: "TOMLKit", package: "TOMLKit"),
-            ],
+                "CLinux", "CSQLite", "ClusterCore", "Probes", "ReplicatedLog", "WANLink", logging, nioCore, nioPosix,
+            ], swiftSettings: strict),
+        .target(
+            name: "Config",
+            dependencies: [
+                "APIModel", "ClusterCore", "Cryptography", "MariaDBClient", "Platform", "Proxy", "ReplicatedLog",
+                "Statements", "WANLink", .product(name: "TOMLKit", package: "TOMLKit"),
+            ], swiftSettings: strict),
+        .target(name: "Jobs", dependencies: ["ClusterCore", "Platform"], swiftSettings: strict),
+        .target(
+            name: "DataTransfer", dependencies: ["CLinux", "ClusterCore", "MariaDBClient", "Platform", "Probes"],
             swiftSettings: strict),
 
-        // Keeps a database, or a Galera site, in its role.
+        // The commit path, and the view of the cluster. No module above it sees Raft.
         .target(
-            name: "Keeper",
+            name: "Replication",
             dependencies: [
-                "APIModel", "CLinux", "CZstd", "ClusterCore", "Cryptography", "MariaDBClient", "MariaDBWire",
-                "NodeRuntime", "Probes", "ReplicatedLog", "TLS", "Tables", "WANLink",
+                "APIModel", "ClusterCore", "Config", "DataTransfer", "Jobs", "MariaDBClient", "MariaDBWire", "Platform",
+                "Probes", "Proxy", "ReplicatedLog", "WANLink", deques,
             ], swiftSettings: strict),
 
-        // What else a node does with its database. They do not import each other.
+        // The control plane that both backends share.
+        .target(
+            name: "Orphans",
+            dependencies: [
+                "APIModel", "ClusterCore", "Cryptography", "MariaDBClient", "MariaDBWire", "Platform", "ReplicatedLog",
+                "Replication",
+            ], swiftSettings: strict),
+        .target(
+            name: "Verification", dependencies: ["APIModel", "DataTransfer", "MariaDBClient", "Platform"],
+            swiftSettings: strict),
+        .target(
+            name: "Reconciler",
+            dependencies: [
+                "APIModel", "ClusterCore", "Config", "Jobs", "MariaDBClient", "Orphans", "Platform", "Probes", "Proxy",
+                "ReplicatedLog", "Replication", "Verification", "WANLink",
+            ], swiftSettings: strict),
+
+        // The two backends. They do not import each other.
+        .target(
+            name: "MariaDBServer",
+            dependencies: [
+                "APIModel", "CLinux", "CZstd", "ClusterCore", "Config", "DataTransfer", "MariaDBClient", "MariaDBWire",
+                "Orphans", "Platform", "Probes", "Proxy", "Reconciler", "ReplicatedLog", "Replication", "Statements",
+                "Verification", "WANLink",
+            ], swiftSettings: strict),
+        .target(
+            name: "Galera",
+            dependencies: [
+                "APIModel", "CLinux", "CZstd", "ClusterCore", "Config", "DataTransfer", "MariaDBClient", "MariaDBWire",
+                "Orphans", "Platform", "Probes", "Proxy", "Reconciler", "ReplicatedLog", "Replication", "TLS",
+                "Verification", "WANLink",
+            ], swiftSettings: strict),
+
+        // Jobs that move data into or out of the cluster.
         .target(
             name: "Backups",
             dependencies: [
-                "APIModel", "CCurl", "ClusterCore", "Cryptography", "Keeper", "MariaDBClient", "NodeRuntime", "Probes",
-                "ReplicatedLog", "Tables", "WANLink",
+                "APIModel", "CCurl", "ClusterCore", "Config", "Cryptography", "DataTransfer", "MariaDBClient",
+                "MariaDBServer", "Platform", "Probes", "Reconciler", "ReplicatedLog", "Replication", "WANLink",
             ], swiftSettings: strict),
         .target(
             name: "Importer",
             dependencies: [
-                "APIModel", "ClusterCore", "Cryptography", "Keeper", "MariaDBClient", "NodeRuntime", "Probes",
-                "ReplicatedLog", "Statements", "Tables", "WANLink",
-            ], swiftSettings: strict),
-        .target(
-            name: "Verification",
-            dependencies: [
-                "APIModel", "ClusterCore", "Keeper", "MariaDBClient", "MariaDBWire", "NodeRuntime", "ReplicatedLog",
-                "Statements", "Tables",
+                "APIModel", "ClusterCore", "Config", "Cryptography", "DataTransfer", "MariaDBClient", "MariaDBServer",
+                "Platform", "Probes", "Reconciler", "ReplicatedLog", "Replication", "Statements", "WANLink",
             ], swiftSettings: strict),
 
         // Connects the parts to a running node, or to a standalone proxy.
         .target(
             name: "Agent",
             dependencies: [
-                "API", "APIModel", "Backups", "Channels", "ClusterCore", "Cryptography", "Importer", "Keeper",
-                "MariaDBClient", "MariaDBWire", "NodeRuntime", "Probes", "Proxy", "ReplicatedLog", "TLS",
-                "Verification", "WANLink",
+                "API", "APIModel", "Backups", "Channels", "ClusterCore", "Config", "Cryptography", "Galera", "Importer",
+                "Jobs", "MariaDBClient", "MariaDBServer", "MariaDBWire", "Orphans", "Platform", "Probes", "Proxy",
+                "Reconciler", "ReplicatedLog", "Replication", "TLS", "Verification", "WANLink",
                 .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
                 .product(name: "UnixSignals", package: "swift-service-lifecycle"),
                 .product(name: "NIOHTTP1", package: "swift-nio"),
@@ -166,16 +192,16 @@ let package = Package(
         .executableTarget(
             name: "CLI",
             dependencies: [
-                "API", "APIModel", "Agent", "Backups", "ClusterCore", "Cryptography", "Keeper", "MariaDBClient",
-                "MariaDBWire", "NodeRuntime", "Probes", "ReplicatedLog", "WANLink",
-                argumentParser,
+                "API", "APIModel", "Agent", "Backups", "ClusterCore", "Config", "Cryptography", "DataTransfer",
+                "Galera", "MariaDBClient", "MariaDBServer", "MariaDBWire", "Platform", "Probes", "ReplicatedLog",
+                "Replication", "WANLink", argumentParser,
             ],
             swiftSettings: strict),
 
         // Tests: one folder a module; Lab runs real servers.
         .testTarget(name: "ClusterCoreTests", dependencies: ["ClusterCore", "LabSupport"], swiftSettings: strict),
         .target(
-            name: "DiskSimulation", dependencies: ["ReplicatedLog", "ClusterCore", nioCore],
+            name: "DiskSimulation", dependencies: ["ClusterCore", "ReplicatedLog", nioCore],
             path: "Tests/DiskSimulation", swiftSettings: strict),
         .executableTarget(
             name: "Simulator",
@@ -192,13 +218,13 @@ let package = Package(
             swiftSettings: strict),
         .testTarget(
             name: "MariaDBWireTests",
-            dependencies: ["MariaDBWire", "ClusterCore", "LabSupport", nioCore, nioPosix, nioEmbedded],
+            dependencies: ["ClusterCore", "LabSupport", "MariaDBWire", nioCore, nioPosix, nioEmbedded],
             swiftSettings: strict),
         .testTarget(
             name: "WANLinkTests",
             dependencies: [
-                "CZstd", "Channels", "ClusterCore", "Cryptography", "LabSupport", "WANLink", nioCore, nioPosix,
-                nioEmbedded, "TLS",
+                "CZstd", "Channels", "ClusterCore", "Cryptography", "LabSupport", "TLS", "WANLink", nioCore, nioPosix,
+                nioEmbedded,
             ],
             swiftSettings: strict),
         .testTarget(name: "CryptographyTests", dependencies: ["Cryptography"], swiftSettings: strict),
@@ -206,79 +232,95 @@ let package = Package(
             name: "TLSTests",
             dependencies: ["ClusterCore", "Cryptography", "LabSupport", "TLS", nioCore, nioEmbedded],
             swiftSettings: strict),
-        .testTarget(name: "StatementsTests", dependencies: ["Statements", "ClusterCore"], swiftSettings: strict),
+        .testTarget(name: "StatementsTests", dependencies: ["ClusterCore", "Statements"], swiftSettings: strict),
         .testTarget(
             name: "ProxyTests",
             dependencies: [
-                "Proxy", "ClusterCore", "MariaDBClient", "MariaDBWire", "Statements", "TLS", "LabSupport", nioCore,
-                nioPosix,
-                nioEmbedded,
+                "ClusterCore", "LabSupport", "MariaDBClient", "MariaDBWire", "Proxy", "Statements", "TLS", nioCore,
+                nioPosix, nioEmbedded,
             ],
             swiftSettings: strict),
         .testTarget(
             name: "APITests",
             dependencies: [
                 "API", "APIModel", "ClusterCore", "Cryptography", "LabSupport", "MariaDBClient", "Probes", "Statements",
-                "TLS", nioCore,
-                nioPosix, .product(name: "NIOHTTP1", package: "swift-nio"),
+                "TLS", nioCore, nioPosix, .product(name: "NIOHTTP1", package: "swift-nio"),
             ],
             swiftSettings: strict),
-        .testTarget(name: "MariaDBClientTests", dependencies: ["MariaDBClient", "LabSupport"], swiftSettings: strict),
+        .testTarget(name: "MariaDBClientTests", dependencies: ["LabSupport", "MariaDBClient"], swiftSettings: strict),
         .testTarget(
-            name: "ProbesTests", dependencies: ["Probes", "ClusterCore", "MariaDBClient", "LabSupport"],
+            name: "ProbesTests", dependencies: ["ClusterCore", "LabSupport", "MariaDBClient", "Probes"],
             swiftSettings: strict),
-        .testTarget(name: "TablesTests", dependencies: ["Tables"], swiftSettings: strict),
+        .target(
+            name: "ControlPlaneSupport", dependencies: ["ClusterCore", "Platform"], path: "Tests/ControlPlaneSupport",
+            swiftSettings: strict),
         .testTarget(
-            name: "NodeRuntimeTests",
+            name: "PlatformTests", dependencies: ["ClusterCore", "Platform", "ReplicatedLog", "Replication"],
+            swiftSettings: strict),
+        .testTarget(
+            name: "ConfigTests", dependencies: ["ClusterCore", "Config", "Cryptography", "LabSupport"],
+            swiftSettings: strict),
+        .testTarget(name: "DataTransferTests", dependencies: ["DataTransfer"], swiftSettings: strict),
+        .testTarget(
+            name: "ReplicationTests",
             dependencies: [
-                "APIModel", "ClusterCore", "Cryptography", "LabSupport", "MariaDBWire", "NodeRuntime", "ReplicatedLog",
+                "API", "APIModel", "Agent", "ClusterCore", "MariaDBWire", "Platform", "ReplicatedLog", "Replication",
                 "WANLink",
-            ],
-            swiftSettings: strict),
+            ], swiftSettings: strict),
         .testTarget(
-            name: "KeeperTests",
+            name: "OrphansTests",
             dependencies: [
-                "APIModel", "ClusterCore", "Keeper", "LabSupport", "MariaDBClient", "MariaDBWire", "NodeRuntime",
-                "Probes", "ReplicatedLog", "Tables", "WANLink",
+                "APIModel", "ClusterCore", "LabSupport", "MariaDBClient", "MariaDBServer", "MariaDBWire", "Orphans",
+            ], swiftSettings: strict),
+        .testTarget(
+            name: "MariaDBServerTests",
+            dependencies: [
+                "APIModel", "ClusterCore", "Config", "DataTransfer", "Galera", "LabSupport", "MariaDBClient",
+                "MariaDBServer", "MariaDBWire", "Orphans", "Platform", "Probes", "ReplicatedLog",
+            ], swiftSettings: strict),
+        .testTarget(
+            name: "GaleraTests",
+            dependencies: [
+                "ClusterCore", "DataTransfer", "Galera", "LabSupport", "MariaDBClient", "MariaDBServer", "Platform",
+                "Probes", "Verification", "WANLink",
             ], swiftSettings: strict),
         .testTarget(
             name: "BackupsTests",
             dependencies: [
-                "Backups", "ClusterCore", "Cryptography", "Keeper", "LabSupport", "NodeRuntime", "ReplicatedLog",
+                "Backups", "ClusterCore", "Config", "Cryptography", "DataTransfer", "LabSupport", "MariaDBServer",
+                "Platform", "ReplicatedLog",
             ],
             swiftSettings: strict),
         .testTarget(
-            name: "ImporterTests", dependencies: ["ClusterCore", "Importer", "Keeper", "Tables"], swiftSettings: strict
+            name: "ImporterTests", dependencies: ["ClusterCore", "DataTransfer", "Importer", "MariaDBServer"],
+            swiftSettings: strict
         ),
-        .testTarget(name: "VerificationTests", dependencies: ["Tables", "Verification"], swiftSettings: strict),
+        .testTarget(
+            name: "VerificationTests", dependencies: ["DataTransfer", "MariaDBServer", "Verification"],
+            swiftSettings: strict),
         .testTarget(
             name: "AgentTests",
             dependencies: [
-                "API", "APIModel", "Agent", "Backups", "ClusterCore", "Cryptography", "Importer", "Keeper",
-                "LabSupport",
-                "MariaDBClient", "MariaDBWire", "NodeRuntime", "Probes", "Proxy", "ReplicatedLog", "Tables",
-                "Verification", "WANLink",
+                "API", "APIModel", "Agent", "Backups", "ClusterCore", "Config", "Cryptography", "DataTransfer",
+                "Importer", "LabSupport", "MariaDBClient", "MariaDBServer", "MariaDBWire", "Orphans", "Platform",
+                "Probes", "Proxy", "ReplicatedLog", "Replication", "WANLink",
             ], swiftSettings: strict),
         .testTarget(
             name: "CLITests",
             dependencies: [
-                "API", "APIModel", "Agent", "CLI", "ClusterCore", "LabSupport", "NodeRuntime", "Probes", "Tables",
-                "Verification",
-                "WANLink",
+                "API", "APIModel", "Agent", "CLI", "ClusterCore", "Config", "DataTransfer", "LabSupport", "Platform",
+                "Probes", "Replication", "Verification", "WANLink",
             ], swiftSettings: strict),
         .testTarget(
-            name: "LabTests", dependencies: ["LabSupport", "MariaDBClient", "ClusterCore"],
+            name: "LabTests", dependencies: ["ClusterCore", "LabSupport", "MariaDBClient"],
             exclude: ["Clients", "Corpus/statements.sql"], swiftSettings: strict),
         .target(
-            name: "LabSupport", dependencies: ["MariaDBClient", "ClusterCore", "CLinux", nioCore, nioPosix],
+            name: "LabSupport", dependencies: ["CLinux", "ClusterCore", "MariaDBClient", nioCore, nioPosix],
             path: "Tests/Support", exclude: ["bin"],
             swiftSettings: strict),
         .executableTarget(
             name: "wolfscale-lab",
-            dependencies: [
-                "LabSupport", "MariaDBClient", "ClusterCore", "CMariaDB",
-                argumentParser,
-            ],
+            dependencies: ["CMariaDB", "ClusterCore", "LabSupport", "MariaDBClient", argumentParser],
             path: "Tests/Lab", swiftSettings: strict),
     ]
 )

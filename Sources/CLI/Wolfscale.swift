@@ -1,6 +1,6 @@
 import ArgumentParser
 import Cryptography
-import NodeRuntime
+import Platform
 
 @main
 struct Wolfscale: AsyncParsableCommand {

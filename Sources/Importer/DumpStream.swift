@@ -1,6 +1,6 @@
 import Foundation
 import Glibc
-import NodeRuntime
+import Platform
 import Synchronization
 
 /// One `mariadb-dump` whose output goes into the cluster.

@@ -1,20 +1,23 @@
 import APIModel
 import ClusterCore
+import Config
 import Cryptography
 import Foundation
-import Keeper
 import Logging
 import MariaDBClient
-import NodeRuntime
+import MariaDBServer
+import Platform
+import Reconciler
 import ReplicatedLog
+import Replication
 import WANLink
 
 /// Runs the import of another server's data while this node leads. What there is to do is in the cluster's tables, so the next leader
 /// goes on where this one stopped.
 @NodeLoop
-package final class Import {
-    private let context: NodeContext
-    private let driver: DatabaseDriver
+package final class Import: NodeComponent {
+    package let environment: NodeEnvironment
+    private let database: any JobDatabase
     private var state: ImportTable.State?
     /// The term in which `state` was read.
     private var knownSince: Term?
@@ -27,20 +30,20 @@ package final class Import {
 
     private static let pauseMax = Duration.seconds(30)
 
-    package init(_ context: NodeContext, _ driver: DatabaseDriver) {
-        self.context = context
-        self.driver = driver
+    package init(_ environment: NodeEnvironment, _ database: any JobDatabase) {
+        self.environment = environment
+        self.database = database
     }
 
     /// Called now and then.
     package func run() {
-        guard driver.isPrimary else {
+        guard database.isPrimary else {
             job?.cancel()
             knownSince = nil
             return
         }
         guard work == nil, !isAborting, ContinuousClock.now >= notBefore else { return }
-        let term = context.consensus.raft.term
+        let term = cluster.term
         if knownSince == term, state.map({ $0.record.phase == .finished }) ?? true { return }
         work = Task {
             do {
@@ -52,7 +55,7 @@ package final class Import {
                 // The next leader goes on, or somebody aborted it.
             } catch {
                 if failure != "\(error)" {
-                    context.logger.warning("the import has stopped, and is tried again: \(error)")
+                    environment.logger.warning("the import has stopped, and is tried again: \(error)")
                 }
                 failure = "\(error)"
                 failures += 1
@@ -81,7 +84,7 @@ package final class Import {
     // MARK: The work
 
     private func runner() throws(SQLError) -> SQLRunner {
-        guard let runner = driver.control?.runner else {
+        guard let runner = database.runner else {
             throw SQLError(kind: .closed, message: "the leader's database does not run")
         }
         return runner
@@ -92,17 +95,17 @@ package final class Import {
     }
 
     private func work(on state: ImportTable.State) async throws {
-        let administration = driver.server.administration
+        let administration = database.login
         let account = ImportAccount(administration)
         try await runner().run { session throws(SQLError) in try account.create(session) }
-        let password = try SealedText.open(state.record.source.sealedPassword, key: context.identity.clusterSecret)
+        let password = try SealedText.open(state.record.source.sealedPassword, key: environment.identity.clusterSecret)
         let job = ImportJob(
             ImportJob.Settings(
                 cluster: account.login, administration: administration,
                 source: state.record.source.login(password: password), sourcePassword: password,
-                directory: context.configuration.node.dataDirectory + "/import", isCareful: failures > 0))
+                directory: environment.configuration.node.dataDirectory + "/import", isCareful: failures > 0))
         self.job = job
-        context.logger.notice(
+        environment.logger.notice(
             "importing", metadata: ["from": "\(state.record.source.host):\(state.record.source.port)"])
         let result: Result<Void, any Error>
         do { result = .success(try await BlockingThread.run("import") { try job.run() }) } catch {
@@ -110,13 +113,13 @@ package final class Import {
         }
         // On this server alone; a leader that follows makes its own.
         do { try await runner().run { session throws(SQLError) in try account.drop(session) } } catch {
-            context.logger.info("an account is left behind: \(account.login.user)", metadata: ["error": "\(error)"])
+            environment.logger.info("an account is left behind: \(account.login.user)", metadata: ["error": "\(error)"])
         }
         self.state = try await load() ?? self.state
         try result.get()
         if self.state?.record.phase == .finished {
-            context.logger.notice("the import is finished")
-            context.record(
+            environment.logger.notice("the import is finished")
+            history.record(
                 "import", "the data of \(state.record.source.host):\(state.record.source.port) is in the cluster")
         }
     }
@@ -124,11 +127,11 @@ package final class Import {
     // MARK: What people ask for
 
     package func answer(_ request: ImportRequest) async throws(AdministrationError) -> ImportStatus {
-        guard driver.isPrimary else {
+        guard database.isPrimary else {
             throw .unavailable(reason: "the leader's database takes no writes now", retryAfterSeconds: 2)
         }
         do {
-            if knownSince != context.consensus.raft.term, work == nil { state = try await load() }
+            if knownSince != cluster.term, work == nil { state = try await load() }
             switch request.action {
             case .status: break
             case .start: try await start(request)
@@ -179,8 +182,8 @@ package final class Import {
         let source = ImportSource(
             host: address.host, port: address.port, user: user, usesTLS: request.usesTLS == true,
             scope: ImportScope(databases: request.databases.map { Set($0) }),
-            sealedPassword: SealedText.seal(password, key: context.identity.clusterSecret))
-        let administration = driver.server.administration
+            sealedPassword: SealedText.seal(password, key: environment.identity.clusterSecret))
+        let administration = database.login
         let new = try await BlockingThread.run("import-check") {
             try ImportPrograms.check()
             let login = source.login(password: password)
@@ -230,8 +233,8 @@ package final class Import {
         guard state.record.phase != .finished else {
             throw AdministrationError.refused(reason: "the import from \(source.host) is finished; its data stays")
         }
-        let administration = driver.server.administration
-        let key = context.identity.clusterSecret
+        let administration = database.login
+        let key = environment.identity.clusterSecret
         let notes = try await BlockingThread.run("import-abort") {
             var notes: [String] = []
             do {

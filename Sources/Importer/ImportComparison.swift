@@ -1,7 +1,7 @@
+import DataTransfer
 import Foundation
 import MariaDBClient
 import Synchronization
-import Tables
 
 /// Compares the rows of the source with those in the cluster, both as of one transaction, while clients go on writing.
 final class ImportComparison: Sendable {

@@ -1,9 +1,9 @@
 import ClusterCore
+import DataTransfer
 import Foundation
 import MariaDBClient
 import Probes
 import Synchronization
-import Tables
 
 /// Copies the source's data with `mariadb-dump`, in several streams that all see the same state.
 ///

@@ -1,6 +1,6 @@
 import ClusterCore
+import DataTransfer
 import MariaDBClient
-import Tables
 
 /// The last steps of an import: compare the rows, close the source, take over its last transaction.
 struct ImportCutover {

@@ -1,8 +1,8 @@
 import ClusterCore
 import Foundation
-import Keeper
 import MariaDBClient
-import NodeRuntime
+import MariaDBServer
+import Platform
 import Synchronization
 
 /// Brings the data of a running server into the cluster, and follows that server until clients move.

@@ -1,6 +1,6 @@
+import DataTransfer
 import Foundation
 import MariaDBClient
-import Tables
 
 /// Copies what has no rows: accounts, triggers, routines, views and events.
 ///

@@ -1,8 +1,9 @@
+import DataTransfer
 import Foundation
 import Glibc
-import Keeper
 import MariaDBClient
-import NodeRuntime
+import MariaDBServer
+import Platform
 import Synchronization
 
 /// Children of an import, and their files. Ends them all when the import stops.

@@ -1,5 +1,5 @@
+import DataTransfer
 import Foundation
-import Tables
 
 /// Which of a source's databases are imported.
 struct ImportScope: Codable, Sendable, Equatable {

@@ -1,8 +1,8 @@
 import ClusterCore
+import DataTransfer
 import Foundation
 import Glibc
 import MariaDBClient
-import Tables
 
 /// A running server whose data moves into the cluster.
 struct ImportSource: Codable, Sendable, Equatable {

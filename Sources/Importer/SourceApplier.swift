@@ -1,6 +1,6 @@
 import ClusterCore
-import Keeper
 import MariaDBClient
+import MariaDBServer
 
 /// Carries out the source's transactions on the leader, as an ordinary client.
 ///

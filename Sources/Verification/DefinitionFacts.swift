@@ -1,5 +1,5 @@
+import DataTransfer
 import MariaDBClient
-import Tables
 
 /// Where the definitions are that ``DefinitionScope`` reads, and how each is called.
 ///

@@ -1,5 +1,5 @@
+import DataTransfer
 import MariaDBClient
-import Tables
 
 /// The statements that read definitions. Those that store checksums can be replicated: then each server reads its own at the same
 /// position in the log.
@@ -11,7 +11,7 @@ extension DefinitionScope {
 
     /// Whether the server keeps these in tables, which a statement locks while it reads them. Others may change between the moment when
     /// the leader reads them and the statement's place in the log.
-    var isExact: Bool {
+    package var isExact: Bool {
         switch self {
         case .accounts, .routines: true
         case .databases, .tables, .sequences: false
@@ -26,7 +26,7 @@ extension DefinitionScope {
     private static let checksum = "CRC32(CONCAT_WS('\\n', name, text))"
 
     /// One checksum over all of them.
-    func checksum(run: String, item: String) -> String {
+    package func checksum(run: String, item: String) -> String {
         """
         INSERT INTO \(ComparedTable.results) SELECT '\(run)', '\(item)', COUNT(*), \
         COALESCE(BIT_XOR(\(Self.checksum)), 0) FROM (\(facts)) AS facts
@@ -34,17 +34,17 @@ extension DefinitionScope {
     }
 
     /// One for each bucket, into which their names fall.
-    func checksums(run: String) -> String { stored(bucketChecksums, run: run) }
+    package func checksums(run: String) -> String { stored(bucketChecksums, run: run) }
 
     /// The definitions of some buckets themselves, cut at ``itemMax``.
-    func list(_ buckets: [Int], run: String) -> String { stored(list(buckets), run: run) }
+    package func list(_ buckets: [Int], run: String) -> String { stored(list(buckets), run: run) }
 
     private func stored(_ query: String, run: String) -> String {
         "INSERT INTO \(ComparedTable.results) SELECT '\(run)', \(query.dropFirst("SELECT ".count))"
     }
 
     /// The same as ``checksums(run:)``, as a query that stores nothing.
-    var bucketChecksums: String {
+    package var bucketChecksums: String {
         """
         SELECT CRC32(name) % \(Self.buckets) AS bucket, COUNT(*), BIT_XOR(\(Self.checksum)) \
         FROM (\(facts)) AS facts GROUP BY bucket
@@ -52,7 +52,7 @@ extension DefinitionScope {
     }
 
     /// The same as ``list(_:run:)``, as a query that stores nothing.
-    func list(_ buckets: [Int]) -> String {
+    package func list(_ buckets: [Int]) -> String {
         """
         SELECT LEFT(CONVERT(CONCAT(name, '\\n', COALESCE(text, '')) USING utf8mb4), \(Self.itemMax)) COLLATE utf8mb4_bin AS fact, \
         COUNT(*), BIT_XOR(\(Self.checksum)) FROM (\(facts)) AS facts \

@@ -1,35 +1,35 @@
 import APIModel
+import DataTransfer
 import MariaDBClient
-import Tables
 
 /// What a server holds besides rows: accounts with their rights, routines, events, tables and so on.
 ///
 /// Each definition has a name and a text. Two servers are equal when they have the same texts. What a part belongs to stands before its
 /// colon: `account app@%: rights on shop.*` is a part of `account app@%`.
-struct ServerDefinitions: Sendable, Equatable {
+package struct ServerDefinitions: Sendable, Equatable {
     var texts: [String: String]
 
-    init(_ texts: [String: String] = [:]) { self.texts = texts }
+    package init(_ texts: [String: String] = [:]) { self.texts = texts }
 
     /// One definition that two servers have differently.
-    struct Difference: Sendable, Hashable {
-        var name: String
+    package struct Difference: Sendable, Hashable {
+        package var name: String
         /// Nil where the definition is missing.
-        var leader: String?
-        var member: String?
+        package var leader: String?
+        package var member: String?
 
-        init(name: String, leader: String?, member: String?) {
+        package init(name: String, leader: String?, member: String?) {
             self.name = name
             self.leader = leader
             self.member = member
         }
 
         /// The account, table or whatever the definition is, or is a part of.
-        var object: String { ServerDefinitions.object(of: name) }
+        package var object: String { ServerDefinitions.object(of: name) }
     }
 
     /// How a member differs from this server, the leader. If a whole object is missing, its parts are not listed.
-    func differences(at member: ServerDefinitions) -> [Difference] {
+    package func differences(at member: ServerDefinitions) -> [Difference] {
         let all = Set(texts.keys).union(member.texts.keys).compactMap { name -> Difference? in
             let (mine, theirs) = (texts[name], member.texts[name])
             return mine == theirs ? nil : Difference(name: name, leader: mine, member: theirs)
@@ -44,7 +44,7 @@ struct ServerDefinitions: Sendable, Equatable {
         }.sorted { $0.name < $1.name }
     }
 
-    static func object(of name: String) -> String {
+    package static func object(of name: String) -> String {
         var end = name.startIndex
         while let colon = name[end...].firstIndex(of: ":") {
             end = name.index(after: colon)
@@ -54,7 +54,7 @@ struct ServerDefinitions: Sendable, Equatable {
     }
 
     /// Reads them all, in a few statements. What other sessions define meanwhile may be there or not.
-    static func read(
+    package static func read(
         _ session: SQLSession, _ scopes: [DefinitionScope] = DefinitionScope.all
     ) throws(SQLError) -> ServerDefinitions {
         var definitions = ServerDefinitions()
@@ -67,7 +67,7 @@ struct ServerDefinitions: Sendable, Equatable {
     }
 
     /// From the results of ``DefinitionScope/list(_:run:)``.
-    init(_ checks: some Sequence<TableCheck>) {
+    package init(_ checks: some Sequence<TableCheck>) {
         self.init()
         for check in checks.sorted(by: { $0.item < $1.item }) {
             let parts = check.item.split(separator: "\n", maxSplits: 1, omittingEmptySubsequences: false)
@@ -85,7 +85,7 @@ struct ServerDefinitions: Sendable, Equatable {
 
 extension ServerDefinitions.Difference {
     /// Of `table shop.orders` it is `shop`; empty for what is in no schema.
-    var schema: Substring {
+    package var schema: Substring {
         let kinds = ["table ", "view ", "trigger ", "event ", "procedure ", "function ", "package body ", "package "]
         guard let kind = kinds.first(where: name.hasPrefix) else { return "" }
         return name.dropFirst(kind.count).prefix { $0 != "." }
@@ -97,7 +97,7 @@ extension ServerDefinitions.Difference {
     private static let shownMax = 200
 
     /// As `GET /status` reports it, without secrets.
-    func reported(at id: String, reference: String = "the leader") -> VerificationStatus.Definition {
+    package func reported(at id: String, reference: String = "the leader") -> VerificationStatus.Definition {
         func shown(_ text: String?) -> String? { isSecret ? text.map { _ in "" } : text }
         return VerificationStatus.Definition(
             node: id, name: name, leader: shown(leader), member: shown(member),

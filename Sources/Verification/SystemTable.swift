@@ -1,11 +1,11 @@
+import DataTransfer
 import MariaDBClient
-import Tables
 
 /// A table in which the server keeps definitions. The leader can log again what one holds of an account or another object: in a form that
 /// changes nothing there, and makes every follower equal whatever it has.
 ///
 /// Why not `GRANT` and `REVOKE`? A `REVOKE` of what the leader has not fails there, so it is not logged.
-struct SystemTable: Sendable {
+package struct SystemTable: Sendable {
     let name: String
     /// Gives the object to which a row belongs, as ``ServerDefinitions`` names it.
     let owner: String
@@ -76,19 +76,19 @@ struct SystemTable: Sendable {
     }
 
     /// Tell cheaply whether somebody has changed an account, a role or a right.
-    static func accountChecksums(_ session: SQLSession) throws(SQLError) -> [[String?]] {
+    package static func accountChecksums(_ session: SQLSession) throws(SQLError) -> [[String?]] {
         let names = all.filter { $0.owner == accountOwner || $0.owner == serverOwner }.map { "mysql.\($0.name)" }
         return try session.query("CHECKSUM TABLE \(names.joined(separator: ", "))").rows
     }
 
     /// Whether ``log(_:_:)`` can mend it. Other objects are files of the server.
-    static func holds(_ object: String) -> Bool { !tables(of: object).isEmpty }
+    package static func holds(_ object: String) -> Bool { !tables(of: object).isEmpty }
 
     /// Run before ``log(_:_:)``.
-    static let initStatements = ["SET SESSION binlog_format = STATEMENT, sql_mode = '', time_zone = '+00:00'"]
+    package static let initStatements = ["SET SESSION binlog_format = STATEMENT, sql_mode = '', time_zone = '+00:00'"]
 
     /// Logs again what this server, the leader, holds of these objects.
-    static func log(_ objects: some Sequence<String>, _ session: SQLSession) throws(SQLError) {
+    package static func log(_ objects: some Sequence<String>, _ session: SQLSession) throws(SQLError) {
         for object in objects {
             for table in tables(of: object) { try table.log(object, session) }
         }

@@ -5,8 +5,9 @@ import Synchronization
 import Testing
 
 @testable import Backups
-@testable import Keeper
-@testable import NodeRuntime
+@testable import Config
+@testable import DataTransfer
+@testable import MariaDBServer
 
 @Suite struct BackupTests {
     @Test func theLogGoesOnWithoutAGapFromTheOldestCopy() {

@@ -5,7 +5,7 @@ import ReplicatedLog
 import Testing
 
 @testable import Backups
-@testable import NodeRuntime
+@testable import Platform
 
 /// The log has one transaction each ten seconds: 0-1-5 is entry 5, written at 00:00:50.
 @Suite struct RestorePointTests {

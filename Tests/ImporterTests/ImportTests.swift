@@ -2,9 +2,9 @@ import ClusterCore
 import Foundation
 import Testing
 
+@testable import DataTransfer
 @testable import Importer
-@testable import Keeper
-@testable import Tables
+@testable import MariaDBServer
 
 @Suite struct SourceLogParserTests {
     private static let log = """

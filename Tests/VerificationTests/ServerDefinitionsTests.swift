@@ -1,6 +1,7 @@
 import Testing
 
-@testable import Tables
+@testable import DataTransfer
+@testable import MariaDBServer
 @testable import Verification
 
 @Suite struct ServerDefinitionsTests {

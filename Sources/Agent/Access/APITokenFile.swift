@@ -1,6 +1,6 @@
 import API
 import Foundation
-import NodeRuntime
+import Platform
 
 #if canImport(Glibc)
     import CoreFoundation

@@ -4,7 +4,8 @@ import Foundation
 import Logging
 import NIOCore
 import NIOPosix
-import NodeRuntime
+import Platform
+import Replication
 import WANLink
 
 /// Keeps the API's tokens the same on all members, without a leader: each report says what its sender knows in one fingerprint, and who

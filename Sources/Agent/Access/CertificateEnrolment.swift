@@ -1,9 +1,10 @@
 import ClusterCore
+import Config
 import Foundation
 import Logging
 import NIOCore
 import NIOPosix
-import NodeRuntime
+import Replication
 import WANLink
 
 /// Gives certificates to nodes that come with a token, where the CA's key is.

@@ -1,6 +1,6 @@
 import Cryptography
 import Foundation
-import NodeRuntime
+import Platform
 import WANLink
 
 /// When somebody must be told that certificates end.

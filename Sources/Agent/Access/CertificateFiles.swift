@@ -1,5 +1,6 @@
+import Config
 import Foundation
-import NodeRuntime
+import Platform
 import WANLink
 
 /// Files for the agent's user: in a folder that is made if need be, never in the place of others unless that is said.

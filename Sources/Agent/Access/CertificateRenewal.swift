@@ -1,8 +1,10 @@
+import Config
 import Foundation
 import Logging
 import NIOCore
 import NIOPosix
-import NodeRuntime
+import Platform
+import Replication
 import WANLink
 
 /// Gets this node's next certificate, from the member that has the CA's key.

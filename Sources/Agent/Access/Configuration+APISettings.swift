@@ -1,6 +1,6 @@
 import API
+import Config
 import MariaDBClient
-import NodeRuntime
 import WANLink
 
 /// The configuration, as the HTTP API and its callers take it.

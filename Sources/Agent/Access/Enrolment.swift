@@ -1,7 +1,9 @@
+import Config
 import Foundation
 import Logging
 import NIOCore
-import NodeRuntime
+import Platform
+import Replication
 import WANLink
 
 /// Gets this node its first certificate: makes a key, asks the node that gave the token, and keeps what it answers. The key

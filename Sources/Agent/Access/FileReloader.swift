@@ -1,7 +1,7 @@
 import Dispatch
 import Glibc
 import Logging
-import NodeRuntime
+import Platform
 import Synchronization
 
 /// Reloads certificates and keys when their files change, and on SIGHUP. It logs their expiry warnings once a day.

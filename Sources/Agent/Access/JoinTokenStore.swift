@@ -1,5 +1,5 @@
 import Foundation
-import NodeRuntime
+import Platform
 import Synchronization
 import WANLink
 

@@ -1,10 +1,12 @@
 import APIModel
 import Channels
+import Config
 import Foundation
 import Logging
 import NIOCore
 import NIOPosix
-import NodeRuntime
+import Platform
+import Replication
 import WANLink
 
 /// The certificate with which this node talks to other members. This type renews it, closes links whose certificates have expired,

@@ -2,47 +2,53 @@ import API
 import APIModel
 import Backups
 import ClusterCore
+import Config
 import Foundation
 import Logging
-import NodeRuntime
+import Platform
 import ReplicatedLog
+import Replication
 import WANLink
 
 /// The certificates, keys and tokens of a node, kept up to date while it runs.
 @NodeLoop
-final class NodeCredentials: NodePart {
-    let context: NodeContext
+final class NodeCredentials: NodeComponent {
+    let environment: NodeEnvironment
     /// Nil without certificates.
     let certificates: MemberCertificate?
     nonisolated let tls: ServiceTLS
+    private let network: PeerNetwork
+    private let removed: RemovedMembers
     private let reloader: FileReloader
     let apiTokens: APITokenSync
     /// For requests that members pass on to each other's API.
     nonisolated let passes: MemberPasses
 
-    init(_ context: NodeContext, tls: ServiceTLS) throws {
+    init(_ environment: NodeEnvironment, network: PeerNetwork, removed: RemovedMembers, tls: ServiceTLS) throws {
+        self.network = network
+        self.removed = removed
         self.tls = tls
-        self.context = context
-        passes = MemberPasses(own: context.identity.number.rawValue)
-        let (configuration, threads, logger) = (context.configuration, context.consensus.threads, context.logger)
-        certificates = MemberCertificate(configuration, network: context.network, threads: threads, logger: logger)
+        self.environment = environment
+        passes = MemberPasses(own: environment.identity.number.rawValue)
+        let (configuration, threads, logger) = (environment.configuration, environment.threads, environment.logger)
+        certificates = MemberCertificate(configuration, network: network, threads: threads, logger: logger)
         reloader = FileReloader(logger: logger)
         apiTokens = try APITokenSync(
-            APITokenFile(dataDirectory: configuration.node.dataDirectory), network: context.network, threads: threads,
+            APITokenFile(dataDirectory: configuration.node.dataDirectory), network: network, threads: threads,
             logger: logger)
     }
 
     var warnings: [String] { reloader.warnings }
 
     func start(backups: Backups?) {
-        certificates?.start(reloader) { [context] in context.others.map(\.address) }
+        certificates?.start(reloader) { [cluster] in cluster.others.map(\.address) }
         tls.register(with: reloader)
-        if consensus.log.cipher != nil || configuration.backup.encryptionKeyFile != nil {
+        if cluster.log.cipher != nil || configuration.backup.encryptionKeyFile != nil {
             // Not on a change: data would be lost with a key that an editor saves only for a moment.
             reloader.watch("encryption keys", files: [], reload: { [self] in try await reloadKeys(backups) })
         }
         reloader.start()
-        apiTokens.start(journal: context.journal)
+        apiTokens.start(journal: history.accessLog)
     }
 
     private func reloadKeys(_ backups: Backups?) async throws {
@@ -52,7 +58,7 @@ final class NodeCredentials: NodePart {
             _ = try ring.backupKeys()
             return ring
         }
-        consensus.log.cipher?.update(active: try ring.logKey(), others: ring.all)
+        cluster.log.cipher?.update(active: try ring.logKey(), others: ring.all)
         backups?.keys.ring = ring
     }
 
@@ -72,17 +78,17 @@ final class NodeCredentials: NodePart {
         }
         if isStolen {
             learn(renewedKeys: [identity.nodeID: fresh.issuedAt])
-            context.sendReport()
+            peers.sendReport()
         }
         return RenewedCertificate(notAfter: fresh.notAfter.formatted(.iso8601))
     }
 
     /// Closes the lines of whoever has a member's stolen key.
     func learn(renewedKeys: [String: Date]) {
-        guard context.removedMembers.learn(renewed: renewedKeys) else { return }
+        guard removed.learn(renewed: renewedKeys) else { return }
         logger.notice(
             "older certificates of members whose key was stolen are refused",
             metadata: ["ids": "\(renewedKeys.keys.sorted().joined(separator: ","))"])
-        context.network.closeExpired { context.removedMembers.objection(to: $0) }
+        network.closeExpired { removed.objection(to: $0) }
     }
 }

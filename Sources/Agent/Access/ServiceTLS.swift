@@ -1,7 +1,8 @@
 import API
+import Config
 import Cryptography
 import Foundation
-import NodeRuntime
+import Platform
 import Probes
 import Proxy
 import TLS

@@ -1,5 +1,6 @@
+import Config
 import Foundation
-import NodeRuntime
+import Platform
 import WANLink
 
 /// Reads the files for TLS and says which of them is wrong, and how to fix it.

@@ -1,12 +1,14 @@
 import API
 import ClusterCore
+import Config
 import Logging
 import MariaDBClient
 import NIOCore
 import NIOPosix
-import NodeRuntime
+import Platform
 import Proxy
 import ReplicatedLog
+import Replication
 import WANLink
 
 /// Makes the HTTP API of a node.
@@ -18,21 +20,21 @@ struct APIAssembly {
         guard let bind = PeerAddress(configuration.api.bindAddress) else {
             throw AgentError("api.bind_address = \(configuration.api.bindAddress) is not host:port")
         }
-        let secret = node.context.identity.clusterSecret.hex
+        let secret = node.environment.identity.clusterSecret.hex
         var settings = HTTPAPIConfiguration(
             host: bind.host, port: bind.port, token: try configuration.apiSecret().map { APIToken($0) },
             loopbackRole: configuration.loopbackRole, clusterSecret: APIToken(secret),
-            nodeID: node.context.identity.nodeID, writeTimeout: .milliseconds(configuration.api.writeTimeoutMs))
+            nodeID: node.environment.identity.nodeID, writeTimeout: .milliseconds(configuration.api.writeTimeoutMs))
         settings.tokens = node.credentials.apiTokens.directory
         settings.socket = configuration.apiSocket
-        settings.members = { [network = node.context.network] member, loop, setup in
+        settings.members = { [network = node.network] member, loop, setup in
             network.openTunnel(to: NodeNumber(member), on: loop, for: .api, initializer: setup) { _, _ in }
         }
         settings.passes = node.credentials.passes
         settings.requestsPerSecond = configuration.api.rateLimitPerSecond
         (settings.security, settings.trust) = (node.credentials.tls.certificates[.api], node.credentials.tls.apiTrust)
         settings.data = configuration.apiData
-        settings.journal = node.context.journal
+        settings.journal = await node.history.accessLog
         let (writes, queries) = try makePools()
         return HTTPAPI(
             settings,

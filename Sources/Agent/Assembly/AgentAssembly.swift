@@ -1,14 +1,18 @@
 import API
 import ClusterCore
+import Config
+import Dispatch
 import Foundation
-import Keeper
 import Logging
+import MariaDBServer
 import MariaDBWire
 import NIOCore
 import NIOPosix
-import NodeRuntime
+import Platform
 import Proxy
+import Reconciler
 import ReplicatedLog
+import Replication
 import TLS
 import WANLink
 
@@ -17,6 +21,7 @@ import WANLink
 struct AgentAssembly {
     let configuration: Configuration
     let logger: Logger
+    let clock = SystemClock()
     let threads = NIOThreadPool(numberOfThreads: 4)
 
     struct Agent {
@@ -57,7 +62,7 @@ struct AgentAssembly {
         let (failures, failureSink) = AsyncStream.makeStream(of: String.self, bufferingPolicy: .bufferingOldest(1))
         let node = try await makeNode(start.identity, log, store, network, tls) { failureSink.yield($0) }
         await node.start()
-        if start.isCopyQuicker { await node.database?.rebuild.beginWithCopy() }
+        if start.isCopyQuicker { await node.backend.serverRepair?.beginWithCopy() }
 
         let readiness = Readiness(awaiting: services) { SystemdNotifier.send("READY=1\nSTATUS=running") }
         let proxy =
@@ -89,15 +94,14 @@ struct AgentAssembly {
         network.setIdentity(PeerIdentity(clusterID: identity.clusterID, number: identity.number, id: identity.nodeID))
         let replica = try ReplicatedLog(
             log, timing: configuration.raftConfiguration(identity.number), codec: configuration.logCodec,
-            now: Consensus.now)
-        let consensus = Consensus(
-            replica: replica, network: network, threads: threads,
-            compressesForLinks: configuration.link.compression == .lz4, logger: logger, failed: failed)
-        let relay = Relay(log: consensus.log, threads: threads, logger: logger)
-        let relayServer = try await startServer(of: relay, identity, tls)
-        let context = NodeContext(
-            configuration: configuration, identity: identity, store: store, consensus: consensus, logger: logger)
-        return try Node(context, relay: relay, relayServer: relayServer, tls: tls)
+            now: clock.now)
+        let environment = NodeEnvironment(
+            configuration: configuration, identity: identity, replica: replica, store: store, transport: network,
+            clock: clock, threads: threads, logger: logger)
+        let consensus = Consensus(environment, metadataQueue: DispatchQueue(label: "log-metadata"), failed: failed)
+        let relayServer = try await startServer(of: consensus.relay, identity, tls)
+        consensus.relay.server = relayServer
+        return try Node(consensus, network: network, relayServer: relayServer, tls: tls)
     }
 
     private var databaseAssembly: DatabaseAssembly {

@@ -1,10 +1,13 @@
 import ClusterCore
+import Config
 import Foundation
-import Keeper
+import Galera
 import Logging
+import MariaDBServer
 import NIOCore
-import NodeRuntime
+import Platform
 import ReplicatedLog
+import Replication
 import WANLink
 
 /// Sees to it that the node has a log before it runs: the one in its data directory, a new cluster's, or an empty one for a node

@@ -1,14 +1,17 @@
 import ClusterCore
+import Config
 import Foundation
-import Keeper
 import Logging
 import MariaDBClient
+import MariaDBServer
 import NIOCore
 import NIOPosix
-import NodeRuntime
+import Platform
 import Probes
 import Proxy
+import Reconciler
 import ReplicatedLog
+import Replication
 import WANLink
 
 /// Makes the MySQL proxy of a node and keeps it told about the cluster.
@@ -20,22 +23,25 @@ struct ProxyAssembly {
         let hasOwnDatabase = configuration.node.role.hasDatabase && configuration.replication.mode == .quorum
         let ownDatabase = hasOwnDatabase ? try administration() : nil
         let accounts = ProxyAccounts(
-            database: { [weak node] in await node?.bestGaleraNode ?? ownDatabase },
+            database: { [weak node] in if let ownDatabase { ownDatabase } else { await node?.backend.administration } },
             waitUntilApplied: { [weak node] in await node?.learnAccounts() },
-            elsewhere: { [weak node] user in try await node?.context.leadersAccounts(named: user) ?? [] })
+            elsewhere: { [weak node] user in try await node?.leadersAccounts(named: user) ?? [] })
         var settings = try ProxySettings.make(
-            configuration, tls: node.credentials.tls, number: node.context.identity.number.rawValue)
-        settings.journal = node.context.journal
+            configuration, tls: node.credentials.tls, number: node.environment.identity.number.rawValue)
+        settings.journal = await node.history.accessLog
         let proxy = MySQLProxy(
             settings, accounts: accounts,
-            dialler: configuration.proxy.tunnel ? TunnelDialler(network: node.context.network) : DirectDialler(),
-            finder: MemberSessions(context: node.context), group: MultiThreadedEventLoopGroup.singleton, logger: logger
+            dialler: configuration.proxy.tunnel ? TunnelDialler(network: node.network) : DirectDialler(),
+            finder: MemberSessions(environment: node.environment), group: MultiThreadedEventLoopGroup.singleton,
+            logger: logger
         ) { _ in readiness.reached(.proxy) }
         await NodeLoop.run {
             node.proxy = proxy
             let topology = ProxyTopology(node, proxy: proxy)
-            node.context.onChange = { topology.refresh() }
-            node.consensus.onTick = { topology.renewLease() }
+            node.cluster.subscribe { event in
+                if case .routingChanged = event { topology.refresh() }
+                if case .tick = event { topology.renewLease() }
+            }
             topology.refresh()
         }
         return proxy
@@ -59,14 +65,18 @@ struct ProxyAssembly {
 }
 
 extension Node {
-    fileprivate var bestGaleraNode: SQLConfiguration? {
-        guard let bridge = site?.bridge else { return nil }
-        return bridge.site.chosen.map(bridge.login)
+    fileprivate func leadersAccounts(named user: String) async throws -> [AccountRow] {
+        switch try await peers.askLeader(.accounts(id: identity.nodeID, user: user)).get() {
+        case .accounts(let rows): return rows
+        case .refused(let reason), .tryLater(let reason): throw AgentError(reason)
+        case .welcome, .done, .askLeader, .certificate, .baseline, .checks, .session, .recovery, .orphans:
+            throw AgentError("the leader has changed")
+        }
     }
 
     /// An account made at the leader a moment ago is on its way to this node's database.
     fileprivate func learnAccounts() async {
-        do { _ = try await served.waitUntilApplied(consensus.raft.last, within: .seconds(1)) } catch {
+        do { _ = try await backend.waitUntilApplied(cluster.last, within: .seconds(1)) } catch {
             logger.debug("stopping while a login waits for the database")
         }
     }

@@ -1,11 +1,12 @@
 import ClusterCore
+import Config
 import Foundation
 import Logging
 import MariaDBClient
 import MariaDBWire
 import NIOCore
 import NIOPosix
-import NodeRuntime
+import Platform
 import ReplicatedLog
 import ServiceLifecycle
 import UnixSignals

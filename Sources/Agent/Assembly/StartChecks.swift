@@ -1,7 +1,8 @@
 import ClusterCore
-import Keeper
+import Config
 import MariaDBClient
-import NodeRuntime
+import MariaDBServer
+import Platform
 import Probes
 import ReplicatedLog
 import WANLink

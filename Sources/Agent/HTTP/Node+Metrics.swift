@@ -1,11 +1,12 @@
 import APIModel
 import Backups
 import ClusterCore
+import Config
 import Foundation
-import Keeper
-import NodeRuntime
 import Probes
+import Reconciler
 import ReplicatedLog
+import Replication
 import WANLink
 
 /// What `GET /metrics` says of the node. docs/METRICS.md lists the names. Made from what is there anyway, when it is asked for.
@@ -19,15 +20,14 @@ extension Node {
 
     private func safetyMetrics(_ status: NodeStatus) -> [MetricFamily] {
         var families: [MetricFamily] = []
-        if let backups = database?.backups {
+        if let backups {
             families += SafetyMetrics.backup(
                 status.backup, backups.schedule, trialDays: configuration.backup.checkDays, failures: backups.failures,
                 now: Date())
         }
         if let verification = status.verification {
-            // A bridge compares only when it is asked to.
             families += SafetyMetrics.verification(
-                verification, everyHours: site == nil ? configuration.database.verifyHours : 0)
+                verification, everyHours: backend.traits.verifyHours)
         }
         return families
     }
@@ -52,7 +52,7 @@ extension Node {
                 UInt64(status.orphans.reduce(0) { $0 + $1.transactions })),
             .gauge(
                 "wolfscale_guarantee_broken", "1 after a commit went through without a majority.",
-                database?.guaranteeBroken != nil
+                backend.details.isGuaranteeBroken
             ),
         ]
     }
@@ -67,15 +67,15 @@ extension Node {
                 ["leader", "follower", "candidate", "learner"], is: status.raft.state),
             .counter(
                 "wolfscale_raft_elections_total", "Elections in which this node was a candidate.",
-                leadership.counters.elections),
+                raftLog.elections),
             .counter(
                 "wolfscale_raft_prevotes_total", "Rounds in which this node asked whether it would win an election.",
-                leadership.counters.preVotes),
+                raftLog.preVotes),
             .counter(
                 "wolfscale_raft_leader_changes_total", "New leaders that this node heard of.",
-                leadership.counters.leaderChanges),
+                raftLog.leaderChanges),
             .counter(
-                "wolfscale_raft_leaderships_total", "Times this node became leader.", leadership.counters.leaderships),
+                "wolfscale_raft_leaderships_total", "Times this node became leader.", raftLog.leaderships),
         ]
     }
 
@@ -102,7 +102,7 @@ extension Node {
     }
 
     private func logMetrics(_ status: NodeStatus) -> [MetricFamily] {
-        let statistics = consensus.log.statistics
+        let statistics = cluster.log.statistics
         return [
             .gauge("wolfscale_log_first_lsn", "The oldest entry in the log.", status.log.first.rawValue),
             .gauge("wolfscale_log_last_lsn", "The newest entry in the log.", status.log.last.rawValue),
@@ -117,7 +117,7 @@ extension Node {
             .gauge(
                 "wolfscale_log_apply_lag_seconds", "Age of the oldest entry that is not applied yet.",
                 status.lag.seconds),
-            .gauge("wolfscale_log_size_bytes", "Size of the log's files.", consensus.log.sizeBytes),
+            .gauge("wolfscale_log_size_bytes", "Size of the log's files.", cluster.log.sizeBytes),
             .gauge("wolfscale_log_size_max_bytes", "wal.max_size_mb.", UInt64(configuration.wal.maxSizeMB) << 20),
             .counter("wolfscale_log_written_bytes_total", "Bytes written to the log.", statistics.bytes),
             .counter("wolfscale_log_batches_total", "Batches written to the log.", statistics.batches),
@@ -140,27 +140,31 @@ extension Node {
             .gauge("wolfscale_database_writable", "1 while the database takes writes.", status.database.writable),
             .gauge(
                 "wolfscale_database_locked_seconds", "How long writes have waited for a lock on the whole server.",
-                UInt64(database?.driver.monitor?.lockedSeconds ?? 0)),
+                UInt64(backend.details.lockedSeconds)),
             .gauge(
                 "wolfscale_database_refuses_clients", "1 while the database has reached max_connections.",
-                database?.driver.monitor?.observation?.refusesClients == true),
+                backend.details.refusesClients),
             .counter(
                 "wolfscale_capture_transactions_total", "Transactions taken from the local database.",
-                served.intake.transactions),
+                consensus.source?.intake.transactions ?? 0),
             .counter(
-                "wolfscale_capture_bytes_total", "Of their events.", served.intake.bytes),
+                "wolfscale_capture_bytes_total", "Of their events.", consensus.source?.intake.bytes ?? 0),
             .gauge(
-                "wolfscale_commits_waiting", "Commits that wait for a majority.", UInt64(capture.waitingCount)),
-            .gauge("wolfscale_commits_waiting_bytes", "Of their events.", UInt64(capture.waitingBytes)),
+                "wolfscale_commits_waiting", "Commits that wait for a majority.",
+                UInt64(consensus.capture?.waitingCount ?? 0)),
+            .gauge("wolfscale_commits_waiting_bytes", "Of their events.", UInt64(consensus.capture?.waitingBytes ?? 0)),
             .histogram(
                 "wolfscale_commit_duration_seconds", "How long commits waited for a majority.",
-                capture.intake.commitDurations.samples()),
+                (consensus.capture?.intake.commitDurations ?? DurationHistogram()).samples()),
             .gauge(
                 "wolfscale_commits_throttled", "1 while commits wait for a slow follower.",
                 flow.throttleReason != nil),
-            .gauge("wolfscale_relay_sessions", "Databases that read from the log.", UInt64(relay.sessionCount)),
-            .counter("wolfscale_relay_entries_total", "Entries that databases read from the log.", relay.sentEntries),
-            .counter("wolfscale_relay_bytes_total", "Of their events.", relay.sentBytes),
+            .gauge(
+                "wolfscale_relay_sessions", "Databases that read from the log.", UInt64(consensus.relay.sessionCount)),
+            .counter(
+                "wolfscale_relay_entries_total", "Entries that databases read from the log.",
+                consensus.relay.sentEntries),
+            .counter("wolfscale_relay_bytes_total", "Of their events.", consensus.relay.sentBytes),
         ]
     }
 
@@ -234,7 +238,7 @@ extension Node {
                 own.capture?.errant ?? 0),
             .gauge(
                 "wolfscale_bridge_misses_writes", "1 while some writes of this site do not reach the other one.",
-                site?.bridge.problem?.isAlarm ?? false),
+                backend.details.missesWrites),
             .gauge(
                 "wolfscale_bridge_capture_paused", "1 while the bridge waits for room in the log.",
                 own.capture?.paused ?? false),

@@ -1,13 +1,15 @@
 import API
 import APIModel
 import ClusterCore
+import Config
 import Foundation
-import Keeper
 import MariaDBClient
-import NodeRuntime
+import Platform
 import Probes
 import Proxy
+import Reconciler
 import ReplicatedLog
+import Replication
 
 /// Where a request goes that comes by HTTP or through a proxy: to this node's database, or to the leader's.
 extension Node {
@@ -21,13 +23,12 @@ extension Node {
     }
 
     var writeTarget: WriteTarget {
-        let raft = consensus.raft
-        if site != nil { return .nobody("this node bridges a Galera cluster; write to the cluster itself") }
-        if raft.role == .leader {
-            if database?.isPrimary == true { return .here }
-            return .nobody("this node leads, and its database is \(served.state)")
+        if let refusal = backend.traits.gatewayRefusal { return .nobody(refusal.write) }
+        if cluster.isLeader {
+            if backend.isPrimary { return .here }
+            return .nobody("this node leads, and its database is \(backend.state)")
         }
-        guard let leader = raft.leader.flatMap({ raft.membership[$0] }) else {
+        guard let leader = cluster.leader.flatMap({ cluster.membership[$0] }) else {
             return .nobody("the cluster has no leader at the moment")
         }
         return hasAPI(leader) ? .leader(leader) : .nobody("the leader \(leader.id) has no HTTP API")
@@ -39,9 +40,8 @@ extension Node {
 
     /// Where administration goes: unlike a write it needs no writable database.
     var leaderAPI: WriteTarget {
-        let raft = consensus.raft
-        if raft.role == .leader { return .here }
-        guard let leader = raft.leader.flatMap({ raft.membership[$0] }) else {
+        if cluster.isLeader { return .here }
+        guard let leader = cluster.leader.flatMap({ cluster.membership[$0] }) else {
             return .nobody("the cluster has no leader at the moment")
         }
         guard hasAPI(leader) else {
@@ -54,7 +54,7 @@ extension Node {
     /// Makes the table of idempotency keys in the writable database of this node; as any change of the schema it is
     /// replicated. What is there stays as it is.
     func prepareIdempotency(account: String) async throws {
-        guard case .here = writeTarget, let login = database?.driver.server.administration else {
+        guard case .here = writeTarget, let login = backend.administration else {
             throw AgentError("this node does not lead any more")
         }
         let statements = try IdempotencyStore.creation(account: account)
@@ -70,7 +70,7 @@ extension Node {
 
     /// This member's database, while it answers reads as the leader's would.
     var readableAddress: (address: BackendAddress, secondsBehind: Int)? {
-        settings.matchesLeader ? served.readableAddress : nil
+        settings.matchesLeader ? backend.readableAddress : nil
     }
 
     /// From where `POST /query` can read.
@@ -83,18 +83,15 @@ extension Node {
     }
 
     var reading: Reading {
-        let raft = consensus.raft
-        if site != nil {
-            return Reading(
-                isReadable: false, leads: false,
-                reason: "This node bridges a Galera cluster; read from the cluster itself.")
+        if let refusal = backend.traits.gatewayRefusal {
+            return Reading(isReadable: false, leads: false, reason: refusal.read)
         }
         switch writeTarget {
         case .here: return Reading(isReadable: true, leads: true, reason: "")
         case .leader(let leader):
             return Reading(isReadable: isReadableReplica, leads: false, leader: leader, reason: "")
         case .nobody(let reason):
-            let isLeading = raft.role == .leader
+            let isLeading = cluster.isLeader
             return Reading(isReadable: !isLeading && isReadableReplica, leads: false, reason: reason)
         }
     }
@@ -104,7 +101,7 @@ extension Node {
         guard let replica = readableAddress else { return false }
         let bound = configuration.proxy.maxStalenessSeconds
         guard bound > 0 else { return true }
-        guard consensus.raft.leader != nil else { return false }
+        guard cluster.leader != nil else { return false }
         return replica.secondsBehind <= bound
     }
 
@@ -112,22 +109,21 @@ extension Node {
 
     /// What a standalone proxy is told; nil on a bridge, whose clusters have their own ways.
     var route: NodeRoute? {
-        guard site == nil else { return nil }
-        let raft = consensus.raft
-        let state = database?.driver.role.state.serving ?? .absent
-        let isPrimary = state == .primary && raft.role == .leader
-        let lease = isPrimary ? raft.leaderKnownUntil.map { $0.duration(since: Consensus.now) } ?? .zero : .zero
-        let leader = raft.leader.flatMap { raft.membership[$0]?.id }
+        guard backend.traits.gatewayRefusal == nil else { return nil }
+        let state = backend.routingState
+        let isPrimary = state == .primary && cluster.isLeader
+        let lease = isPrimary ? cluster.leaderKnownUntil.map { $0.duration(since: clock.now) } ?? .zero : .zero
+        let leader = cluster.leader.flatMap { cluster.membership[$0]?.id }
         return NodeRoute(
-            clusterID: identity.clusterID, number: identity.number, node: raft.membership[identity.number]?.id,
-            term: raft.term,
+            clusterID: identity.clusterID, number: identity.number, node: cluster.membership[identity.number]?.id,
+            term: cluster.term,
             // One that has lost its leadership is none any more, whatever its database still is.
             database: (state == .primary && !isPrimary ? .fencing : state).rawValue,
-            address: database == nil ? nil : configuration.advertisedSQL, lagSeconds: served.lagSeconds,
+            address: state == .absent ? nil : configuration.advertisedSQL, lagSeconds: backend.lagSeconds,
             leaseMS: UInt64(min(max(lease, .zero), Raft.leaseMax) / .milliseconds(1)),
             reason: isPrimary
                 ? "" : leader.map { "\($0) leads, and its database is not writable yet" } ?? "no member is leader",
-            members: raft.membership.members.map(\.api).filter { !$0.isEmpty }, takesReads: readableAddress != nil,
+            members: cluster.membership.members.map(\.api).filter { !$0.isEmpty }, takesReads: readableAddress != nil,
             drain: leadership.drain.announced)
     }
 }

@@ -2,12 +2,16 @@ import API
 import APIModel
 import Backups
 import ClusterCore
+import Config
 import Foundation
+import Galera
 import Importer
-import Keeper
+import MariaDBServer
 import NIOCore
-import NodeRuntime
+import Platform
+import Reconciler
 import ReplicatedLog
+import Replication
 import Verification
 import WANLink
 
@@ -27,7 +31,7 @@ struct NodeAdministration: ClusterAdministration {
             guard let member = welcome.membership[welcome.number] else {
                 throw .unavailable(reason: "the membership changed meanwhile", retryAfterSeconds: 1)
             }
-            return MembershipChange(member: member, lsn: node.consensus.raft.membershipLSN)
+            return MembershipChange(member: member, lsn: node.cluster.membershipLSN)
         case .refused(let reason): throw .refused(reason: reason)
         case .tryLater(let reason): throw .unavailable(reason: reason, retryAfterSeconds: 1)
         case .askLeader, .done, .certificate, .baseline, .checks, .accounts, .session, .recovery, .orphans:
@@ -37,35 +41,30 @@ struct NodeAdministration: ClusterAdministration {
 
     func removeMember(id: String) async throws(AdministrationError) -> MembershipChange {
         try requireLeader()
-        let membership = node.consensus.raft.membership
+        let membership = node.cluster.membership
         guard let member = membership[id: id] else { throw .notFound(reason: "there is no member \(id)") }
         if member.number == node.identity.number {
             throw .refused(reason: "\(id) leads; hand leadership over first: wolfscale switchover")
         }
-        if let reason = membership.obstacle(toRemoving: member, answering: node.context.answeringMembers) {
+        if let reason = membership.obstacle(toRemoving: member, answering: node.cluster.answeringMembers) {
             throw .refused(reason: reason)
         }
-        if let reason = node.site?.bridge.lease.obstacle(toRemoving: id) { throw .refused(reason: reason) }
+        if let reason = node.backend.obstacle(toRemoving: id) { throw .refused(reason: reason) }
         do {
-            try await node.context.administration.change(to: membership.removing(member.number))
+            try await node.consensus.members.change(to: membership.removing(member.number))
         } catch let error as ProposeError {
             throw .unavailable(reason: MembershipAdministration.explain(error), retryAfterSeconds: 1)
         } catch { throw .unavailable(reason: "\(error)", retryAfterSeconds: 1) }
-        return MembershipChange(member: member, lsn: node.consensus.raft.membershipLSN)
+        return MembershipChange(member: member, lsn: node.cluster.membershipLSN)
     }
 
     func changeRole(
         id: String, _ request: RoleChangeRequest
     ) async throws(AdministrationError) -> MembershipChange {
         try requireLeader()
-        let membership = node.consensus.raft.membership
+        let membership = node.cluster.membership
         guard let member = membership[id: id] else { throw .notFound(reason: "there is no member \(id)") }
-        // A move lends a vote, and a site that votes alone counts as the one that took the last writes.
-        if let site = node.site, site.state != .primary || membership.members.contains(where: { $0.voteIsLent == true })
-        {
-            throw .refused(
-                reason: "a bridge's roles change only while its primary site takes writes and no switchover runs")
-        }
+        if let reason = node.backend.roleChangeObstacle { throw .refused(reason: reason) }
         if request.role == .voter, membership.standsBy(member.site) {
             throw .refused(
                 reason:
@@ -80,44 +79,32 @@ struct NodeAdministration: ClusterAdministration {
             if member.number == node.identity.number {
                 throw .refused(reason: "\(id) leads; hand leadership over first: wolfscale switchover")
             }
-            if let reason = membership.obstacle(toRemoving: member, answering: node.context.answeringMembers) {
+            if let reason = membership.obstacle(toRemoving: member, answering: node.cluster.answeringMembers) {
                 throw .refused(reason: reason)
             }
         }
         do {
-            if changed != member { try await node.context.administration.change(to: membership.setting(changed)) }
+            if changed != member { try await node.consensus.members.change(to: membership.setting(changed)) }
         } catch let error as ProposeError {
             throw .unavailable(reason: MembershipAdministration.explain(error), retryAfterSeconds: 1)
         } catch { throw .unavailable(reason: "\(error)", retryAfterSeconds: 1) }
-        return MembershipChange(member: changed, lsn: node.consensus.raft.membershipLSN)
+        return MembershipChange(member: changed, lsn: node.cluster.membershipLSN)
     }
 
     func switchover(_ request: SwitchoverRequest) async throws(AdministrationError) -> SwitchoverResult {
-        var request = request
-        if let own = node.site {
-            // A bridge has one agent at each site.
-            if let site = request.site {
-                guard let member = node.consensus.raft.membership.members.first(where: { $0.site == site }) else {
-                    throw .notFound(reason: "no member has node.site = \"\(site)\"")
-                }
-                request.to = member.id
-            }
-            if let result = try await own.moveSite(request) { return result }
-        } else if request.force == true {
-            throw .refused(reason: "only a site of a Galera bridge can take over by force")
-        }
+        if let result = try await node.backend.switchover(request) { return result }
         try requireLeader()
         if let site = request.site { return try await node.primarySite.move(to: site, isTrial: request.dryRun == true) }
         var target: NodeNumber?
         if let id = request.to {
-            guard let member = node.consensus.raft.membership[id: id] else {
+            guard let member = node.cluster.membership[id: id] else {
                 throw .notFound(reason: "there is no member \(id)")
             }
             target = member.number
         }
         if let reason = await node.leadership.switchoverObstacle(to: target) { throw .refused(reason: reason) }
         if request.dryRun == true {
-            return SwitchoverResult(leaderID: node.leadership.nextLeaderID(target), term: node.consensus.raft.term)
+            return SwitchoverResult(leaderID: node.leadership.nextLeaderID(target), term: node.cluster.term)
         }
         return try await node.leadership.move(to: target)
     }
@@ -128,23 +115,23 @@ struct NodeAdministration: ClusterAdministration {
     }
 
     func pause(_ request: PauseRequest) async throws(AdministrationError) -> PauseResult {
-        let result = node.context.setPause(seconds: request.seconds)
-        await node.context.history.drain()
+        let result = node.peers.setPause(seconds: request.seconds)
+        await node.history.drain()
         return result
     }
 
     func restartDatabase() async throws(AdministrationError) -> MemberStatus {
-        try database().restart()
+        try require(node.backend.serverRepair).restart()
         return try ownStatus()
     }
 
     func trustDatabase() async throws(AdministrationError) -> MemberStatus {
-        try database().rebuild.trustOnRequest()
+        try require(node.backend.serverRepair).trust()
         return try ownStatus()
     }
 
     private func ownStatus() throws(AdministrationError) -> MemberStatus {
-        guard let member = node.consensus.raft.membership[node.identity.number] else {
+        guard let member = node.cluster.membership[node.identity.number] else {
             throw .unavailable(reason: "this node is not a member yet", retryAfterSeconds: 2)
         }
         return node.memberStatus(member)
@@ -154,34 +141,34 @@ struct NodeAdministration: ClusterAdministration {
         _ request: CertificateRenewalRequest
     ) async throws(AdministrationError) -> RenewedCertificate {
         let renewed = try await node.credentials.renewCertificate(isStolen: request.stolen == true)
-        await node.context.history.drain()
+        await node.history.drain()
         return renewed
     }
 
     func recover(_ request: RecoveryRequest) async throws(AdministrationError) -> RecoveryPlan {
-        try await MajorityRecovery(node.context).recover(request)
+        try await MajorityRecovery(node.consensus).recover(request)
     }
 
     func verify(_ request: VerificationRequest) async throws(AdministrationError) -> VerificationStatus {
         try requireLeader()
-        return try comparison().begin(request)
+        return try require(node.backend.comparison).begin(request)
     }
 
     func stopVerification() async throws(AdministrationError) -> VerificationStatus {
         try requireLeader()
-        return try comparison().cancel()
+        return try require(node.backend.comparison).cancel()
     }
 
     func importData(_ request: ImportRequest) async throws(AdministrationError) -> ImportStatus {
         try requireLeader()
-        return try await database().importing.answer(request)
+        return try await require(node.importer).answer(request)
     }
 
     func makeRestoreAccount(
         _ request: RestoreAccountRequest
     ) async throws(AdministrationError) -> RestoreAccount {
         try requireLeader()
-        return try await database().driver.makeRestoreAccount(request)
+        return try await require(node.backend.jobDatabase).makeRestoreAccount(request)
     }
 
     func backUp() async throws(AdministrationError) -> BackupStatus { try await node.rota.ask() }
@@ -194,11 +181,10 @@ struct NodeAdministration: ClusterAdministration {
         try await site().reloadSite(request)
     }
 
-    func siteReload() async throws(AdministrationError) -> SiteReloadStatus { try site().reload.status }
+    func siteReload() async throws(AdministrationError) -> SiteReloadStatus { try site().reloadStatus }
 
     func bridgeConflict() async throws(AdministrationError) -> BridgeConflict {
-        let bridge = try site().bridge
-        guard let conflict = try await administer({ try await bridge.conflict() }) else {
+        guard let conflict = try await administer({ try await site().conflict() }) else {
             throw .notFound(reason: "the applier of this site has not stopped at an error; see `wolfscale status`")
         }
         return conflict
@@ -220,19 +206,16 @@ struct NodeAdministration: ClusterAdministration {
         try await administer { try await node.orphanService.discard(export, isDryRun: request.dryRun == true) }
     }
 
-    private func database() throws(AdministrationError) -> ServedDatabase {
-        guard let database = node.database else { throw .refused(reason: "this node has no database") }
-        return database
+    /// Refuses a command for which the backend lacks the capability.
+    private func require<Capability>(
+        _ capability: Capability?, or reason: String = "this node has no database"
+    ) throws(AdministrationError) -> Capability {
+        guard let capability else { throw .refused(reason: reason) }
+        return capability
     }
 
-    private func site() throws(AdministrationError) -> ServedSite {
-        guard let site = node.site else { throw .refused(reason: "this node bridges no Galera cluster") }
-        return site
-    }
-
-    private func comparison() throws(AdministrationError) -> any RowComparison {
-        guard let comparison = node.served.comparison else { throw .refused(reason: "this node has no database") }
-        return comparison
+    private func site() throws(AdministrationError) -> any SiteRepair {
+        try require(node.backend.siteRepair, or: "this node bridges no Galera cluster")
     }
 
     private func requireLeader() throws(AdministrationError) {

@@ -1,13 +1,15 @@
 import API
 import APIModel
 import ClusterCore
+import Config
 import Foundation
-import Keeper
 import MariaDBClient
-import NodeRuntime
+import Platform
 import Probes
 import Proxy
+import Reconciler
 import ReplicatedLog
+import Replication
 import Synchronization
 
 /// What the HTTP API asks of the node.
@@ -28,7 +30,7 @@ final class NodeInformation: ClusterInformation {
         self.pool = pool
         self.queries = queries
         self.secret = secret
-        snowflake = Mutex(Snowflake(node: node.context.identity.number))
+        snowflake = Mutex(Snowflake(node: node.environment.identity.number))
     }
 
     func status() async -> NodeStatus { await node.status }
@@ -36,13 +38,13 @@ final class NodeInformation: ClusterInformation {
     func health() async -> Health { await node.health }
     func events(limit: Int) async -> [EventRecord] {
         // The stored history cannot be read while its disk hangs.
-        guard await !node.context.logDisk.isSuspect else {
-            return await Array(node.context.history.recent.suffix(limit)).records
+        guard await !node.environment.logDisk.isSuspect else {
+            return await Array(node.history.recent.suffix(limit)).records
         }
-        return await node.context.history.events(last: limit).records
+        return await node.history.events(last: limit).records
     }
 
-    func galeraEndpoints() async -> [EndpointHealth] { await node.site?.bridge.endpointHealth ?? [] }
+    func galeraEndpoints() async -> [EndpointHealth] { await node.backend.details.endpoints }
 
     func route() async -> NodeRoute? { await node.route }
 
@@ -72,7 +74,7 @@ final class NodeInformation: ClusterInformation {
         return places
     }
 
-    func holdsLease() async -> Bool { await node.context.holdsLease }
+    func holdsLease() async -> Bool { await node.cluster.holdsLease }
 
     func nextIDs(_ count: Int) async throws -> [UInt64] {
         var ids: [UInt64] = []
@@ -83,7 +85,7 @@ final class NodeInformation: ClusterInformation {
 
     func waitForWrite(gtid: GTID?) async -> LSN? {
         guard let gtid else { return nil }
-        return await NodeLoop.run { [node] in node.served.intake.recent.lsn(of: gtid) }
+        return await NodeLoop.run { [node] in node.consensus.source?.intake.recent.lsn(of: gtid) }
     }
 
     func prepareIdempotency(account: String) async throws { try await node.prepareIdempotency(account: account) }

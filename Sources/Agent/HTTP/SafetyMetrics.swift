@@ -1,7 +1,8 @@
 import APIModel
 import Backups
+import Config
 import Foundation
-import NodeRuntime
+import Platform
 import Probes
 
 /// What `GET /metrics` says of the backups, and of the comparison of the members' rows.

@@ -1,28 +1,30 @@
 import APIModel
 import ClusterCore
-import Keeper
+import Config
+import MariaDBServer
 import NIOCore
-import NodeRuntime
+import Platform
 import Proxy
+import Reconciler
 import ReplicatedLog
-import Verification
+import Replication
 import WANLink
 
 /// Who may connect, and who may ask for what.
 extension Node {
     nonisolated func peerNetwork(_ network: PeerNetwork, authorize hello: PeerHello) -> String? {
         NodeLoop.assumeIsolated {
-            let membership = consensus.replica.membership
+            let membership = cluster.knownMembership
             guard let number = hello.number, let member = membership[number] else {
                 return "\(hello.id) is not a member of this cluster; it joins with: wolfscale join HOST:PORT"
             }
             guard member.id == hello.id else { return "member \(number) is \(member.id), not \(hello.id)" }
-            return context.removedMembers.objection(to: hello.certificate)
+            return consensus.members.removed.objection(to: hello.certificate)
         }
     }
 
     nonisolated func peerNetwork(_ network: PeerNetwork, idOf peer: NodeNumber) -> String? {
-        NodeLoop.assumeIsolated { consensus.replica.membership[peer]?.id }
+        NodeLoop.assumeIsolated { cluster.knownMembership[peer]?.id }
     }
 
     nonisolated func peerNetwork(_ network: PeerNetwork, tunnelFor hello: PeerHello) -> TunnelTarget {
@@ -32,17 +34,17 @@ extension Node {
                 return configuration.apiSocket.map { .socketFile($0) } ?? .refused("\(identity.nodeID) has no HTTP API")
             }
             return configuration.proxy.tunnel
-                ? served.tunnelTarget : .refused("proxy.tunnel is off at \(identity.nodeID); set it on all members")
+                ? backend.tunnelTarget : .refused("proxy.tunnel is off at \(identity.nodeID); set it on all members")
         }
     }
 
     nonisolated func peerNetwork(_ network: PeerNetwork, copyFor hello: PeerHello) -> CopyStream {
-        NodeLoop.assumeIsolated { unknownMember(hello).map { .refused($0) } ?? served.openCopy(for: hello.id) }
+        NodeLoop.assumeIsolated { unknownMember(hello).map { .refused($0) } ?? backend.openCopy(for: hello.id) }
     }
 
     /// A node that has just joined lets members' lines in before its log says who they are. Its data can wait.
     private func unknownMember(_ hello: PeerHello) -> String? {
-        hello.number.flatMap { consensus.raft.membership[$0] } == nil
+        hello.number.flatMap { cluster.membership[$0] } == nil
             ? "\(identity.nodeID) does not know \(hello.id) as a member" : nil
     }
 
@@ -68,7 +70,7 @@ extension Node {
                     "this is the cluster \(identity.clusterName) (\(identity.clusterID)), and \(hello.id) belongs to "
                     + "another one (\(hello.clusterID))")
         }
-        guard context.network.isSecured, let certificates = credentials.certificates else {
+        guard network.isSecured, let certificates = credentials.certificates else {
             return await answerAdmitted(request, from: hello)
         }
         let answer = await answerSecured(request, from: hello, certificates.enrolment)
@@ -80,10 +82,10 @@ extension Node {
         _ request: PeerRequest, from hello: PeerHello, _ enrolment: CertificateEnrolment
     ) async -> PeerAnswer {
         if case .enrol(let applicant) = request {
-            return await enrolment.answer(applicant, members: Set(consensus.raft.membership.members.map(\.id)))
+            return await enrolment.answer(applicant, members: Set(cluster.membership.members.map(\.id)))
         }
         let objection =
-            request.objection(to: hello.certificate) ?? context.removedMembers.objection(to: hello.certificate)
+            request.objection(to: hello.certificate) ?? consensus.members.removed.objection(to: hello.certificate)
         if let objection { return .refused(reason: objection) }
         return await answerAdmitted(request, from: hello)
     }
@@ -92,44 +94,40 @@ extension Node {
         switch request {
         case .join, .readdress, .enrol: break
         case .rebuild, .baseline, .checks, .accounts, .session, .site, .renew, .recover, .orphans:
-            if let objection = peerNetwork(context.network, authorize: hello) { return .refused(reason: objection) }
+            if let objection = peerNetwork(network, authorize: hello) { return .refused(reason: objection) }
         }
         return await answer(request)
     }
-
-    private var noDatabase: PeerAnswer { .refused(reason: "\(identity.nodeID) has no database of its own") }
 
     /// Answers a caller that may ask for it.
     func answer(_ request: PeerRequest) async -> PeerAnswer {
         switch request {
         // A new member would answer to the old address, and never hear of the new one.
-        case .join where consensus.raft.role == .leader && address.readdressed != nil:
+        case .join where cluster.isLeader && address.readdressed != nil:
             return .tryLater(reason: "the leader has a new address, and is about to tell it")
         case .join(let applicant):
-            if let reason = site?.bridge.lease.obstacle(toRemoving: applicant.id) { return .tryLater(reason: reason) }
-            let answer = await context.administration.answer(request)
+            if let reason = backend.obstacle(toRemoving: applicant.id) { return .tryLater(reason: reason) }
+            let answer = await consensus.members.answer(request)
             guard case .welcome(var welcome) = answer else { return answer }
             welcome.isCopyQuicker = await permits.isCopyQuicker()
             return .welcome(welcome)
-        case .readdress, .enrol: return await context.administration.answer(request)
+        case .readdress, .enrol: return await consensus.members.answer(request)
         case .renew(let id, let request, let isWanted):
             return await credentials.certificates?.enrolment.renew(id, request, isWanted: isWanted)
                 ?? .refused(reason: "members talk without TLS here")
         case .rebuild(let id, let isWanted): return permits.answer(toRebuild: id, isWanted: isWanted)
-        case .baseline: do { return try context.answerBaseline() } catch { return .tryLater(reason: "\(error)") }
-        case .checks(_, let run, let lsn): return await database?.verification.checks(run, through: lsn) ?? noDatabase
-        case .accounts(_, let user): return await database?.accounts(named: user) ?? noDatabase
+        case .baseline: do { return try consensus.answerBaseline() } catch { return .tryLater(reason: "\(error)") }
+        case .checks, .accounts:
+            return await backend.answer(request) ?? .refused(reason: "\(identity.nodeID) has no database of its own")
         case .recover(_, let request):
             do throws(AdministrationError) {
-                return .recovery(try await MajorityRecovery(context).recover(request))
+                return .recovery(try await MajorityRecovery(consensus).recover(request))
             } catch {
                 return .refused(reason: error.reason)
             }
         case .orphans(let id, let request): return await orphanService.answer(request, from: id)
         case .session(_, let question): return .session(await proxy?.find(question))
-        case .site(_, let request):
-            guard let site else { return .refused(reason: "there is no Galera cluster here") }
-            return await site.verification.fed.answer(request)
+        case .site: return await backend.answer(request) ?? .refused(reason: "there is no Galera cluster here")
         }
     }
 }

@@ -1,16 +1,16 @@
 import APIModel
 import ClusterCore
-import NodeRuntime
 import Probes
 import ReplicatedLog
+import Replication
 import WANLink
 
 /// What `/status` says of the lines to the other members.
 extension Node {
     var linkRecords: [LinkRecord] {
         let catchUps = flow.catchUps
-        return consensus.raft.membership.members.compactMap { member in
-            guard let link = context.network.linkState(of: member.number) else { return nil }
+        return cluster.membership.members.compactMap { member in
+            guard let link = peers.linkState(of: member.number) else { return nil }
             return LinkRecord(
                 peer: member.id, state: state(of: link, to: member.number),
                 rttMS: link.roundTrip.map { ($0 / .microseconds(1)).rounded() / 1_000 },
@@ -25,7 +25,7 @@ extension Node {
     }
 
     private func state(of link: LinkState, to peer: NodeNumber) -> LinkRecord.State {
-        if consensus.raft.progress(of: peer)?.state == .needsProvision { return .needsProvision }
+        if cluster.progress(of: peer)?.state == .needsProvision { return .needsProvision }
         if link.connectedSince == nil { return .down }
         if !link.peerObstacle.isEmpty { return .paused }
         return link.bulkCreditBytes == 0 ? .waiting : .up
@@ -33,8 +33,8 @@ extension Node {
 
     var ownTraffic: MemberTraffic {
         MemberTraffic(
-            commits: served.intake.transactions,
-            commitSeconds: capture.intake.commitDurations.seconds,
+            commits: consensus.source?.intake.transactions ?? 0,
+            commitSeconds: consensus.capture?.intake.commitDurations.seconds ?? 0,
             lagSeconds: lagSeconds,
             links: linkRecords.map { link in
                 .init(to: link.peer, isUp: link.state != .down, roundTripMS: link.rttMS, bytesSent: link.bytesWire)
@@ -44,15 +44,15 @@ extension Node {
     /// Of all members that have been heard of lately, by their `node.id`.
     var traffic: [String: MemberTraffic] {
         var traffic = [identity.nodeID: ownTraffic]
-        for member in consensus.raft.membership.members {
-            if let report = context.recentReport(of: member.number) { traffic[member.id] = report.traffic }
+        for member in cluster.membership.members {
+            if let report = cluster.recentReport(of: member.number) { traffic[member.id] = report.traffic }
         }
         return traffic
     }
 
     /// What the leader says of this node's own way to the end of the log.
     var ownCatchUp: CatchUp? {
-        consensus.raft.leader.flatMap { context.recentReport(of: $0) }?.catchUps?["\(identity.number)"]
+        cluster.leader.flatMap { cluster.recentReport(of: $0) }?.catchUps?["\(identity.number)"]
     }
 
     var flowWarnings: [String] {

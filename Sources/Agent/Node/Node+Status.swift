@@ -1,65 +1,70 @@
 import APIModel
 import Backups
 import ClusterCore
+import Config
 import Foundation
-import Keeper
+import Importer
 import Logging
-import NodeRuntime
+import Orphans
+import Platform
 import Probes
+import Reconciler
 import ReplicatedLog
+import Replication
 import Verification
 import WANLink
 
 /// What the node says of itself and of its cluster.
 extension Node {
     var status: NodeStatus {
-        let raft = consensus.raft
-        let log = consensus.log
-        let leader = raft.leader.flatMap { raft.membership[$0] }
-        let applied = served.appliedLSN
+        let log = cluster.log
+        let leader = cluster.leader.flatMap { cluster.membership[$0] }
+        let applied = backend.appliedLSN
         return NodeStatus(
             node: .init(
                 id: identity.nodeID, number: identity.number, site: configuration.node.site,
-                role: raft.ownRole ?? configuration.node.role),
+                role: cluster.ownRole ?? configuration.node.role),
             cluster: .init(name: identity.clusterName, id: identity.clusterID),
-            raft: .init(state: raftState, term: raft.term, leaderID: leader?.id, leaderAPI: leader?.api),
+            raft: .init(state: raftState, term: cluster.term, leaderID: leader?.id, leaderAPI: leader?.api),
             log: .init(
-                first: log.first, last: raft.last, durable: raft.durable, committed: raft.committed, applied: applied),
-            database: served.status,
-            lag: .init(entries: raft.committed - applied, seconds: lagSeconds), version: AgentVersion.text,
+                first: log.first, last: cluster.last, durable: cluster.durable, committed: cluster.committed,
+                applied: applied),
+            database: backend.status,
+            lag: .init(entries: cluster.committed - applied, seconds: lagSeconds), version: AgentVersion.text,
             warnings: warnings,
             events: recentEvents,
             orphans: orphanRecords, links: linkRecords, catchUp: ownCatchUp,
-            tls: credentials.certificates?.status() ?? .off, bridge: site?.bridgeStatus,
+            tls: credentials.certificates?.status() ?? .off, bridge: backend.details.bridge,
             backup: rota.status ?? rota.lastKnown,
-            verification: served.comparison?.status)
+            verification: backend.comparison?.status)
     }
 
     /// A stopped applier reports no lag, so the log's timestamps stand in.
-    var lagSeconds: Double? { served.lagSeconds ?? consensus.ageOfTransaction(after: served.appliedLSN) }
+    var lagSeconds: Double? { backend.lagSeconds ?? cluster.ageOfTransaction(after: backend.appliedLSN) }
 
     /// What members say of elections. The cluster's story has their outcome, and `/events` has all of it.
     private static let elections: Set<String> = ["role", "leader"]
 
     /// The last five. Routine does not push the last lines of the cluster's story out.
     private var recentEvents: [EventRecord] {
-        let all = context.history.recent.filter { !Self.elections.contains($0.kind) }.records
+        let all = history.recent.filter { !Self.elections.contains($0.kind) }.records
         let story = all.indices.filter { all[$0].kind == "cluster" }.prefix(3)
         return all.indices.filter { $0 < 5 || story.contains($0) }.map { all[$0] }
     }
 
     private var raftState: String {
-        let raft = consensus.raft
-        switch raft.role {
+        switch cluster.role {
         case .leader: return "leader"
         case .candidate, .preCandidate: return "candidate"
-        case .follower: return raft.ownRole == .learner ? "learner" : "follower"
+        case .follower: return cluster.ownRole == .learner ? "learner" : "follower"
         }
     }
 
     /// Until a person has dealt with them, by `wolfscale orphans` or by removing their folder.
     var orphanRecords: [OrphanRecord] {
-        guard let orphans = served.orphans, FileManager.default.fileExists(atPath: orphans.directory) else { return [] }
+        guard let orphans = backend.orphans, FileManager.default.fileExists(atPath: orphans.directory) else {
+            return []
+        }
         if [.applied, .discarded, .accepted].contains(OrphanFolder(directory: orphans.directory).summary.state) {
             return []
         }
@@ -71,20 +76,19 @@ extension Node {
     }
 
     var warnings: [String] {
-        var warnings = served.warnings
-        let raft = consensus.raft
-        if raft.membership.voters.count == 2, site == nil {
+        var warnings = backend.warnings + [importer?.warning].compactMap(\.self)
+        if cluster.membership.voters.count == 2, !backend.traits.outlivesAgent {
             warnings.append(
                 "a cluster of two has no automatic failover: both must run; add a third voter or a witness")
         }
         warnings += credentials.warnings
         // Of a full disk, the warning below says more.
         if flow.obstacle == nil, let condition { warnings.append(condition.sentence) }
-        if context.pause.isOn {
-            warnings.append("repairs are paused until \(context.pause.until); `wolfscale resume` ends that")
+        if cluster.isPaused {
+            warnings.append("repairs are paused until \(cluster.pause.until); `wolfscale resume` ends that")
         }
         warnings += flowWarnings + settings.warnings
-        for one in served.comparison?.status.differences ?? [] {
+        for one in backend.comparison?.status.differences ?? [] {
             warnings.append("\(one.node) has other rows in \(one.table) than the leader; see `wolfscale verify`")
         }
         if let failure = rota.status?.failure { warnings.append("the last backup failed: \(failure)") }
@@ -92,18 +96,17 @@ extension Node {
         if let failure = rota.status?.proofFailure {
             warnings.append("a backup could not be restored for a trial: \(failure)")
         }
-        if raft.leader == nil {
-            warnings.append("no leader is known" + (leadership.lastElectionObstacle.map { ": \($0)" } ?? ""))
+        if cluster.leader == nil {
+            warnings.append("no leader is known" + (raftLog.lastElectionObstacle.map { ": \($0)" } ?? ""))
         }
         return warnings
     }
 
     var health: Health {
-        let raft = consensus.raft
-        guard raft.leader != nil else { return .failing(reason: "no leader is known") }
-        if let obstacle = flow.obstacle ?? context.logDisk.fault { return .failing(reason: obstacle) }
-        if context.isLeftBehind { return .failing(reason: "the log no longer reaches back to what this node has") }
-        return served.health
+        guard cluster.leader != nil else { return .failing(reason: "no leader is known") }
+        if let obstacle = flow.obstacle ?? environment.logDisk.fault { return .failing(reason: obstacle) }
+        if cluster.isLeftBehind { return .failing(reason: "the log no longer reaches back to what this node has") }
+        return backend.health
     }
 
     /// Nil while the database does its job, and the node accepts data.
@@ -116,7 +119,8 @@ extension Node {
         return MemberCondition(
             since: (problemSince?.since ?? Date()).formatted(.iso8601), reason: problem.reason,
             action: problem.action,
-            advice: problem.advice, full: problem.refusesClients, logStalled: context.logDisk.fault == nil ? nil : true)
+            advice: problem.advice, full: problem.refusesClients,
+            logStalled: environment.logDisk.fault == nil ? nil : true)
     }
 
     private func findProblem() -> MemberProblem? {
@@ -126,31 +130,28 @@ extension Node {
                 reason: "the disk of \(folder) is nearly full, so this node accepts no more data",
                 action: "waiting for room", advice: "free some space there")
         }
-        if database == nil, let fault = context.logDisk.fault { return MemberProblem(stall: fault, leads: false) }
-        return served.problem
+        return backend.problem
     }
 
     // MARK: The cluster
 
     var clusterStatus: ClusterStatus {
-        let raft = consensus.raft
         return ClusterStatus(
-            leaderID: raft.leader.flatMap { raft.membership[$0]?.id }, term: raft.term,
-            members: raft.membership.members.map(memberStatus), bridge: context.isInBridge ? true : nil,
-            primaryID: context.isInBridge ? primaryMember?.id : nil,
-            arbiter: raft.membership.arbiter.flatMap { raft.membership[$0]?.id })
+            leaderID: cluster.leader.flatMap { cluster.membership[$0]?.id }, term: cluster.term,
+            members: cluster.membership.members.map(memberStatus), bridge: cluster.isInBridge ? true : nil,
+            primaryID: cluster.isInBridge ? primaryMember?.id : nil,
+            arbiter: cluster.membership.arbiter.flatMap { cluster.membership[$0]?.id })
     }
 
     /// The member of a bridge whose site is the primary. A site that holds the lease stays so, whoever leads meanwhile.
     private var primaryMember: Member? {
-        let raft = consensus.raft
-        return raft.membership.members.first { $0.lease != nil }
-            ?? raft.membership.members.first { $0.number == raft.leader && $0.role.hasDatabase }
+        return cluster.membership.members.first { $0.lease != nil }
+            ?? cluster.membership.members.first { $0.number == cluster.leader && $0.role.hasDatabase }
     }
 
     func memberStatus(_ member: Member) -> MemberStatus {
         var status = describe(member)
-        guard context.isInBridge else {
+        guard cluster.isInBridge else {
             if status.state == .offline { status.condition = absence(of: member, status.lastContactMS) }
             return status
         }
@@ -162,18 +163,18 @@ extension Node {
     private func describe(_ member: Member) -> MemberStatus {
         if member.number == identity.number {
             var status = MemberStatus(
-                member, state: ownState, matchLSN: consensus.raft.durable, appliedLSN: served.appliedLSN,
+                member, state: ownState, matchLSN: cluster.durable, appliedLSN: backend.appliedLSN,
                 lastContactMS: 0)
             let report = ownReport
             (status.condition, status.rebuild) = (report.condition, report.rebuild)
             (status.copiedAt, status.software) = (report.copiedAt, report.software)
             status.lagSeconds = secondsBehind(report)
-            status.writable = site?.bridge.isWritable
+            status.writable = report.site?.writable
             return status
         }
-        let progress = consensus.raft.progress(of: member.number)
-        let report = context.reports[member.number]
-        let contact = context.lastHeard[member.number].map { Consensus.now.duration(since: $0) }
+        let progress = cluster.progress(of: member.number)
+        let report = cluster.reports[member.number]
+        let contact = cluster.lastHeard[member.number].map { clock.now.duration(since: $0) }
         var status = MemberStatus(
             member, state: state(of: member, progress, report, contact), matchLSN: progress?.match,
             appliedLSN: report?.content.applied, lastContactMS: contact.map { UInt64($0 / .milliseconds(1)) })
@@ -192,15 +193,15 @@ extension Node {
     }
 
     private var ownState: MemberState {
-        if context.isLeftBehind, served.state != .rebuilding { return .needsProvision }
-        return state(ofDatabase: served.state, behind: consensus.raft.committed - served.appliedLSN)
+        if cluster.isLeftBehind, backend.state != .rebuilding { return .needsProvision }
+        return state(ofDatabase: backend.state, behind: cluster.committed - backend.appliedLSN)
     }
 
     private func state(
         of member: Member, _ progress: PeerProgress?, _ report: ReceivedReport?, _ contact: Duration?
     ) -> MemberState {
         // Whoever stands by waits for another site's loss, not for its own data.
-        let isJoining = member.promoteTo != nil && !consensus.raft.membership.standsBy(member.site)
+        let isJoining = member.promoteTo != nil && !cluster.membership.standsBy(member.site)
         guard let report, let contact, contact < .milliseconds(2_500) else {
             return report == nil && isJoining ? .joining : .offline
         }
@@ -208,7 +209,7 @@ extension Node {
         if progress?.state == .needsProvision { return .needsProvision }
         if isJoining { return .joining }
         if member.role == .witness { return .active }
-        return state(ofDatabase: report.content.database, behind: consensus.raft.committed - report.content.applied)
+        return state(ofDatabase: report.content.database, behind: cluster.committed - report.content.applied)
     }
 
     private func state(ofDatabase state: ServingState, behind: UInt64) -> MemberState {
@@ -226,7 +227,7 @@ extension Node {
 
     /// For a member that does not answer.
     private func absence(of member: Member, _ contactMS: UInt64?) -> MemberCondition {
-        let reason = context.network.linkState(of: member.number)?.lastFailure.map { " (\($0))" } ?? ""
+        let reason = peers.linkState(of: member.number)?.lastFailure.map { " (\($0))" } ?? ""
         return MemberCondition(
             since: Date(timeIntervalSinceNow: -Double(contactMS ?? 0) / 1_000).formatted(.iso8601),
             reason: "its agent does not answer\(reason)", action: nil,
@@ -239,7 +240,7 @@ extension Node {
             return
                 "run `wolfscale cert show` \(place); /usr/share/doc/wolfscale/docs/secure.md says how a host gets a new certificate"
         }
-        if consensus.raft.membership.members.count > 2, context.answeringMembers.count == 1 {
+        if cluster.membership.members.count > 2, cluster.answeringMembers.count == 1 {
             return "run `wolfscale status` there; if that shows a leader, check the network of \(identity.nodeID)"
         }
         return "run `systemctl status wolfscale` there if its host is up, and check the network; "
@@ -248,7 +249,6 @@ extension Node {
 
     /// What it means that a member's agent does not answer.
     private func silence(of member: Member, _ contactMS: UInt64?) -> MemberCondition {
-        let raft = consensus.raft
         let leads = primaryMember.map { $0.number == member.number } ?? (member.role == .voter)
         let since = Date(timeIntervalSinceNow: -Double(contactMS ?? 0) / 1_000).formatted(.iso8601)
         var condition = MemberCondition(
@@ -257,9 +257,9 @@ extension Node {
         guard member.role.hasDatabase else { return condition }
         condition.reason += leads ? ", so nothing new comes from its site" : ", so its site receives nothing"
         // Without a majority, nobody takes over by itself.
-        let voters = Set(raft.membership.voters.map(\.number))
-        let movesByItself = voters.intersection(context.answeringMembers).count >= raft.membership.quorum
-        if leads, !movesByItself, site != nil, let next = raft.membership[identity.number] {
+        let voters = Set(cluster.membership.voters.map(\.number))
+        let movesByItself = voters.intersection(cluster.answeringMembers).count >= cluster.membership.quorum
+        if leads, !movesByItself, backend.state != .absent, let next = cluster.membership[identity.number] {
             condition.advice? += "; if the whole site is lost, run `wolfscale switchover --force` on \(next.id)"
         }
         return condition

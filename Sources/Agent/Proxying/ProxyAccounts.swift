@@ -1,8 +1,9 @@
 import Cryptography
 import Foundation
 import MariaDBClient
-import NodeRuntime
+import Platform
 import Proxy
+import Replication
 import Synchronization
 
 /// Reads accounts from the local database for the proxy's logins.

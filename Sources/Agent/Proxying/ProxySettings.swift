@@ -1,6 +1,7 @@
+import Config
 import Foundation
 import NIOCore
-import NodeRuntime
+import Platform
 import Proxy
 import WANLink
 

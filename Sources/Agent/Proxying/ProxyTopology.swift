@@ -1,15 +1,18 @@
 import ClusterCore
-import Keeper
+import Config
+import Galera
 import NIOCore
-import NodeRuntime
+import Platform
 import Probes
 import Proxy
+import Reconciler
 import ReplicatedLog
+import Replication
 import WANLink
 
 /// Makes what the proxy knows of the cluster out of what the node knows, and tells it when that changes.
 @NodeLoop
-final class ProxyTopology {
+final class ProxyTopology: NodeComponent {
     /// Whose database takes writes: a new key is a new epoch, and sessions move.
     private struct Key: Equatable {
         var leader: NodeNumber
@@ -18,8 +21,8 @@ final class ProxyTopology {
     }
 
     private let node: Node
-    private var context: NodeContext { node.context }
-    private var served: any Served { node.served }
+    var environment: NodeEnvironment { node.environment }
+    private var backend: any DatabaseBackend { node.backend }
     private let proxy: MySQLProxy
     private var key: Key?
     private var epoch: UInt64 = 0
@@ -38,17 +41,15 @@ final class ProxyTopology {
         guard view != told else { return }
         told = view
         proxy.update(view)
-        node.leadership.drain.watch(proxy)
+        node.leadership.drain.watch(proxy.view.drain) { [proxy] in await proxy.completedDrain() }
     }
 
     /// Tells the proxy until when reads at the leader may count on its being the leader.
     func renewLease() {
-        let now = Consensus.now
-        let left = context.consensus.raft.leaderKnownUntil.map { $0.duration(since: now) } ?? .zero
+        let now = clock.now
+        let left = cluster.leaderKnownUntil.map { $0.duration(since: now) } ?? .zero
         proxy.trustLeader(for: .nanoseconds(Int64(min(left, Raft.leaseMax) / .nanoseconds(1))))
-        if let site = served as? ServedSite {
-            proxy.setSiteLease(until: site.leaseExpiry.map { .uptimeNanoseconds($0.nanoseconds) })
-        }
+        proxy.setSiteLease(until: backend.leaseExpiry.map { .uptimeNanoseconds($0.nanoseconds) })
     }
 
     private var view: ProxyView {
@@ -56,55 +57,55 @@ final class ProxyTopology {
         if let now = leader {
             if now != key {
                 followsSilence =
-                    key.flatMap { context.lastHeard[$0.leader] }
-                    .map { Consensus.now.duration(since: $0) > ProxyView.Leader.silence } ?? false
+                    key.flatMap { cluster.lastHeard[$0.leader] }
+                    .map { clock.now.duration(since: $0) > ProxyView.Leader.silence } ?? false
                 key = now
                 epoch += 1
             }
             view.leader = ProxyView.Leader(address: now.address, epoch: epoch, followsSilence: followsSilence)
             view.reason = ""
-            view.encryptsTunnels = context.reports[now.leader]?.content.nodeTLS == true
+            view.encryptsTunnels = cluster.reports[now.leader]?.content.nodeTLS == true
             if let id = node.leadership.drain.current { view.beginDrain(id) }
             leaderlessSince = nil
         } else {
-            leaderlessSince = leaderlessSince ?? Consensus.now
+            leaderlessSince = leaderlessSince ?? clock.now
         }
-        view.bridgedDomains = node.site?.bridge.otherDomains
+        view.bridgedDomains = backend.remoteDomains
         view.replicas = replica.map { [ProxyView.Replica(address: $0)] } ?? []
         return view
     }
 
     private var leader: Key? {
-        let raft = context.consensus.raft
-        if raft.role == .leader {
-            return served.writableAddress.map { Key(leader: context.identity.number, term: raft.term, address: $0) }
+        if cluster.isLeader {
+            return backend.writableAddress.map {
+                Key(leader: environment.identity.number, term: cluster.term, address: $0)
+            }
         }
-        guard let number = raft.leader, let report = context.reports[number]?.content, report.database == .primary,
-            report.term == raft.term, let member = raft.membership[number]
+        guard let number = cluster.leader, let report = cluster.reports[number]?.content, report.database == .primary,
+            report.term == cluster.term, let member = cluster.membership[number]
         else { return nil }
         // A bridge's site may have lost all nodes that take writes.
         if report.site != nil, report.sql == nil { return nil }
-        return Key(leader: number, term: raft.term, address: context.address(of: member, report))
+        return Key(leader: number, term: cluster.term, address: environment.address(of: member, report))
     }
 
     private var replica: BackendAddress? {
-        guard context.consensus.raft.role != .leader, let own = node.readableAddress else { return nil }
-        let bound = context.configuration.proxy.maxStalenessSeconds
+        guard !cluster.isLeader, let own = node.readableAddress else { return nil }
+        let bound = environment.configuration.proxy.maxStalenessSeconds
         guard bound > 0 else { return own.address }
         var behind = Duration.seconds(own.secondsBehind)
-        if let leaderlessSince { behind += Consensus.now.duration(since: leaderlessSince) }
+        if let leaderlessSince { behind += clock.now.duration(since: leaderlessSince) }
         return behind <= .seconds(bound) ? own.address : nil
     }
 
     private var reason: String {
-        let raft = context.consensus.raft
-        guard let number = raft.leader else { return "no member is leader" }
-        let id = raft.membership[number]?.id ?? "\(number)"
+        guard let number = cluster.leader else { return "no member is leader" }
+        let id = cluster.membership[number]?.id ?? "\(number)"
         return "\(id) leads, and its database is not writable yet"
     }
 }
 
-extension NodeContext {
+extension NodeEnvironment {
     /// Another machine's database is reached through that machine's agent if so configured; then it may listen on loopback only.
     fileprivate func address(of member: Member, _ report: PeerReport) -> BackendAddress {
         if configuration.proxy.tunnel { return .member(member.number.rawValue) }
@@ -115,7 +116,7 @@ extension NodeContext {
     }
 
     func databaseAddress(of number: NodeNumber) -> BackendAddress? {
-        guard let member = consensus.raft.membership[number], let report = reports[number]?.content else { return nil }
+        guard let member = cluster.membership[number], let report = cluster.reports[number]?.content else { return nil }
         return address(of: member, report)
     }
 }

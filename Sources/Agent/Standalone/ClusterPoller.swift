@@ -1,12 +1,13 @@
 import API
 import APIModel
 import ClusterCore
+import Config
 import Foundation
 import Logging
 import NIOCore
 import NIOHTTP1
 import NIOPosix
-import NodeRuntime
+import Platform
 import Proxy
 import ServiceLifecycle
 import Synchronization
@@ -85,14 +86,14 @@ final class ClusterPoller: Service {
 
     private func poll(_ member: String, _ client: APICaller) async {
         while !Task.isCancelled {
-            let askedAt = Consensus.now
+            let askedAt = SystemClock().now
             var pause = Self.interval
             do {
                 let route = try await ask(member, client)
                 if route.drain != nil { pause = Self.drainInterval }
                 heard(
                     RouteTable.Answer(
-                        route: route, askedAt: askedAt, roundTrip: Consensus.now.duration(since: askedAt)), member)
+                        route: route, askedAt: askedAt, roundTrip: SystemClock().now.duration(since: askedAt)), member)
             } catch {
                 if Task.isCancelled { return }
                 pause = Self.retryInterval
@@ -171,7 +172,7 @@ final class ClusterPoller: Service {
     /// The view and the order in which it is told belong together, so both are under the lock.
     private func tell() {
         let lease = state.withLock { state in
-            let now = Consensus.now
+            let now = SystemClock().now
             let view = state.table.view(now: now)
             if view != state.told {
                 state.told = view

@@ -1,9 +1,10 @@
 import API
+import Config
 import Logging
 import MariaDBClient
 import NIOCore
 import NIOPosix
-import NodeRuntime
+import Platform
 import Proxy
 import ServiceLifecycle
 import UnixSignals

@@ -1,5 +1,5 @@
 import MariaDBClient
-import NodeRuntime
+import Platform
 import Proxy
 import Synchronization
 

@@ -1,6 +1,7 @@
 import API
 import APIModel
-import NodeRuntime
+import Config
+import Platform
 import Probes
 import Proxy
 import WANLink

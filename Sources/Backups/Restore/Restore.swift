@@ -1,11 +1,14 @@
 import ClusterCore
+import Config
+import DataTransfer
 import Foundation
-import Keeper
 import Logging
+import MariaDBServer
 import NIOCore
-import NodeRuntime
+import Platform
 import Probes
 import ReplicatedLog
+import Replication
 import WANLink
 
 /// Makes the data directory of a new cluster's first node from a backup: a copy of the data, and a log that continues to the target.

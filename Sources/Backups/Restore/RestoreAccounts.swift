@@ -1,11 +1,12 @@
 import APIModel
 import Foundation
-import Keeper
 import MariaDBClient
+import MariaDBServer
+import Reconciler
 
-extension DatabaseDriver {
-    private nonisolated static let restoreUser = "wolfscale_restore_"
-    private nonisolated static let restoreSecondsMax = 7 * 86_400
+extension JobDatabase {
+    private nonisolated static var restoreUser: String { "wolfscale_restore_" }
+    private nonisolated static var restoreSecondsMax: Int { 7 * 86_400 }
 
     /// Makes an account that restores tables through any member's proxy. Unlike the agent's own, it cannot write to a server that no
     /// longer leads.
@@ -15,7 +16,7 @@ extension DatabaseDriver {
         guard request.isValid else {
             throw .invalid(reason: "The field 'password_hash' must be what MariaDB's function PASSWORD gives.")
         }
-        guard isPrimary, let runner = control?.runner else {
+        guard isPrimary, let runner else {
             throw .unavailable(reason: "the leader's database takes no writes now", retryAfterSeconds: 2)
         }
         let now = Int(Date().timeIntervalSince1970)

@@ -1,7 +1,7 @@
 import ClusterCore
 import Foundation
 import NIOCore
-import NodeRuntime
+import Platform
 import ReplicatedLog
 
 /// The copy to begin with, and the log from there to the target.

@@ -1,6 +1,6 @@
 import ClusterCore
 import Foundation
-import NodeRuntime
+import Platform
 
 /// Up to where a backup is restored.
 package enum RestoreTarget: Sendable, Equatable {

@@ -1,5 +1,5 @@
+import Config
 import Foundation
-import NodeRuntime
 
 /// Where old rows come from, and as of when.
 package struct RestoredBackup {

@@ -1,10 +1,11 @@
 import ClusterCore
+import Config
 import Foundation
 import Glibc
-import Keeper
 import Logging
 import MariaDBClient
-import NodeRuntime
+import MariaDBServer
+import Platform
 
 /// The server of a node that was made from a backup.
 package struct RestoredServer {

@@ -1,8 +1,9 @@
+import Config
 import Dispatch
 import Foundation
 import Glibc
-import Keeper
-import NodeRuntime
+import MariaDBServer
+import Platform
 import Synchronization
 
 /// A node of its own in a folder of its own, for as long as a command runs. Ctrl-C, SIGTERM and a lost terminal end it, too.

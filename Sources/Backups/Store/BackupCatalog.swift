@@ -1,7 +1,8 @@
 import ClusterCore
+import Config
 import Cryptography
 import Foundation
-import NodeRuntime
+import Platform
 
 /// What lies in a store: copies of the data, and the log from the oldest of them on.
 ///

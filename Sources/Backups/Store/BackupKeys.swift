@@ -1,5 +1,5 @@
 import Cryptography
-import NodeRuntime
+import Platform
 
 /// Decides which key encrypts new backups. A new key is used only once all members have it, so hosts can get it in any order, and
 /// each of them can restore at any time.

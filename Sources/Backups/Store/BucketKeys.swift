@@ -1,5 +1,5 @@
 import Foundation
-import NodeRuntime
+import Platform
 import Synchronization
 
 /// The key with which requests to a bucket are signed.

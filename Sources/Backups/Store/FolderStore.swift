@@ -1,6 +1,6 @@
 import Foundation
 import Glibc
-import NodeRuntime
+import Platform
 
 /// Backups in a folder, usually on another machine's disk. While that is not mounted, nothing is written to the disk below.
 struct FolderStore: BackupStore {

@@ -63,9 +63,9 @@ struct HTTPCall {
         let sink = Sink()
         wolfscale_curl_receive(
             curl,
-            { bytes, size, count, context in
-                guard let bytes, let context else { return 0 }
-                let sink = Unmanaged<Sink>.fromOpaque(context).takeUnretainedValue()
+            { bytes, size, count, environment in
+                guard let bytes, let environment else { return 0 }
+                let sink = Unmanaged<Sink>.fromOpaque(environment).takeUnretainedValue()
                 sink.bytes += UnsafeRawBufferPointer(start: bytes, count: size * count)
                 return size * count
             }, Unmanaged.passUnretained(sink).toOpaque())

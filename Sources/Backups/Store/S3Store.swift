@@ -1,5 +1,5 @@
 import Foundation
-import NodeRuntime
+import Platform
 import Synchronization
 
 /// Backups in an S3 bucket. In a versioned bucket, deleting only adds a delete marker; the agent never removes a version.

@@ -1,5 +1,5 @@
-import Keeper
-import NodeRuntime
+import DataTransfer
+import MariaDBServer
 
 /// The stream of one copy in a store, as a donor sent it (``CopyMessage``).
 struct StoredCopy {

@@ -1,5 +1,5 @@
 import Foundation
-import NodeRuntime
+import Platform
 
 /// Exchanges an OpenID Connect token, such as that of a Kubernetes service account, for temporary credentials of an AWS role.
 struct WebIdentity {

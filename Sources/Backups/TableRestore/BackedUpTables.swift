@@ -1,7 +1,6 @@
 import ClusterCore
-import Keeper
+import DataTransfer
 import MariaDBClient
-import Tables
 
 /// What a restored server has of the tables that are wanted, and how they are made elsewhere. The server is thrown away afterwards, so
 /// definitions are adapted there: MariaDB itself then writes them down.

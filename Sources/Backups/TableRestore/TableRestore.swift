@@ -1,9 +1,8 @@
 import ClusterCore
+import DataTransfer
 import Foundation
-import Keeper
 import MariaDBClient
 import Synchronization
-import Tables
 
 /// Copies tables from a restored server into the running cluster, as an ordinary client of the leader. Existing tables stay as they
 /// are.

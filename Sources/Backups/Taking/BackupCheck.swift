@@ -1,10 +1,11 @@
 import ClusterCore
+import Config
+import DataTransfer
 import Foundation
 import Glibc
 import Logging
 import MariaDBClient
-import NodeRuntime
-import Tables
+import Platform
 
 /// Shows that the newest backup can be restored: by restoring it, starting a server on it, and checking every table. Some tables are
 /// compared with this host's database, as of the same transaction.

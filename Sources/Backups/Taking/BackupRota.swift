@@ -1,13 +1,15 @@
 import APIModel
 import ClusterCore
+import Config
 import Foundation
-import NodeRuntime
+import Platform
 import ReplicatedLog
+import Replication
 
 /// Who makes the backups, and who wants one.
 @NodeLoop
-package final class BackupRota: NodePart {
-    package let context: NodeContext
+package final class BackupRota: NodeComponent {
+    package let environment: NodeEnvironment
     /// Nil without a database or a destination.
     package weak var own: Backups?
     /// As the leader.
@@ -16,18 +18,18 @@ package final class BackupRota: NodePart {
     /// An administrator's, until there is another copy than the one that was the newest then.
     private var request: (name: Int64, after: String?)?
 
-    package init(_ context: NodeContext) { self.context = context }
+    package init(_ environment: NodeEnvironment) { self.environment = environment }
 
     /// The leader's choice; nil while none is known.
     private var keeper: NodeNumber? {
-        guard let leader = consensus.raft.leader else { return nil }
-        return leader == identity.number ? chosen : context.recentReport(of: leader)?.backupKeeper
+        guard let leader = cluster.leader else { return nil }
+        return leader == identity.number ? chosen : cluster.recentReport(of: leader)?.backupKeeper
     }
 
-    var isOwnTurn: Bool { keeper == identity.number && !context.isStopping }
+    var isOwnTurn: Bool { keeper == identity.number && !cluster.isStopping }
 
     /// What the member says that makes them.
-    package var status: BackupStatus? { own?.report ?? keeper.flatMap { context.recentReport(of: $0)?.backup } }
+    package var status: BackupStatus? { own?.report ?? keeper.flatMap { cluster.recentReport(of: $0)?.backup } }
 
     /// What can be restored is still true while that member is away.
     package private(set) var lastKnown: BackupStatus?
@@ -35,7 +37,7 @@ package final class BackupRota: NodePart {
     /// Those that administrators wait for, at any member.
     var requests: Set<Int64> {
         Set(
-            (context.reports.keys.map { context.recentReport(of: $0)?.backupAskedMs } + [request?.name]).compactMap {
+            (cluster.reports.keys.map { cluster.recentReport(of: $0)?.backupAskedMs } + [request?.name]).compactMap {
                 $0
             })
     }
@@ -52,9 +54,9 @@ package final class BackupRota: NodePart {
         lastKnown?.copyingMB = nil
         lastKnown?.waiting = nil
         if let newest = status?.lastCopy, newest != request?.after { request = nil }
-        guard consensus.raft.role == .leader else { return chosen = nil }
-        var candidates = context.reports.keys.compactMap { number -> BackupAssignment.Candidate? in
-            guard let report = context.recentReport(of: number), report.canMakeBackups == true else { return nil }
+        guard cluster.isLeader else { return chosen = nil }
+        var candidates = cluster.reports.keys.compactMap { number -> BackupAssignment.Candidate? in
+            guard let report = cluster.recentReport(of: number), report.canMakeBackups == true else { return nil }
             return BackupAssignment.Candidate(
                 number: number, isPrimary: report.database == .primary, hasKey: hasKey(report.backupKeys))
         }
@@ -63,7 +65,7 @@ package final class BackupRota: NodePart {
                 BackupAssignment.Candidate(number: identity.number, isPrimary: true, hasKey: hasKey(own?.keys.ownIDs)))
         }
         // A new leader finds out who is at it.
-        let current = chosen ?? context.reports.keys.first { context.recentReport(of: $0)?.backup != nil }
+        let current = chosen ?? cluster.reports.keys.first { cluster.recentReport(of: $0)?.backup != nil }
         if current == nil || candidates.contains(where: { $0.number == current }) { keeperSeen = .now }
         let isLost = ContinuousClock.now - keeperSeen > .seconds(60)
         chosen = BackupAssignment.choose(candidates, current: isLost ? nil : current)
@@ -87,7 +89,7 @@ package final class BackupRota: NodePart {
         // With the log behind it, the one that is being made has this moment, too.
         guard status.copyingMB == nil else { return status }
         request = (Int64(Date().timeIntervalSince1970 * 1_000), status.lastCopy)
-        context.sendReport()
+        peers.sendReport()
         return status
     }
 }

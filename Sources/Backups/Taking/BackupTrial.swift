@@ -1,8 +1,10 @@
+import Config
+import DataTransfer
 import Foundation
 import Glibc
-import Keeper
 import Logging
-import NodeRuntime
+import MariaDBServer
+import Platform
 import Probes
 
 /// Restores the newest backup now and then without being asked, with what the processor has left.

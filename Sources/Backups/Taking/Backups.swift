@@ -1,28 +1,29 @@
 import APIModel
 import ClusterCore
+import Config
 import Cryptography
+import DataTransfer
 import Foundation
-import Keeper
 import Logging
+import MariaDBServer
 import NIOCore
 import NIOPosix
-import NodeRuntime
+import Platform
 import Probes
+import Reconciler
 import ReplicatedLog
+import Replication
 import Synchronization
 import WANLink
 
 /// Makes backups while it is this member's turn: a copy of the data now and then, and the log all the time.
 @NodeLoop
-package final class Backups {
-    private let context: NodeContext
-    private let driver: DatabaseDriver
-    private let copies: CopyServer
+package final class Backups: NodeComponent {
+    package let environment: NodeEnvironment
+    private let database: any JobDatabase
     private let rota: BackupRota
     package let schedule: BackupSchedule
     package let keys: MemberKeys
-    private let threads: NIOThreadPool
-    private let logger: Logger
     private(set) var status = BackupStatus()
     /// Since the agent's start.
     package private(set) var failures: UInt64 = 0
@@ -64,29 +65,23 @@ package final class Backups {
     private var nextLookAt = ContinuousClock.now
 
     /// Nil when no destination is configured.
-    package init?(_ context: NodeContext, _ driver: DatabaseDriver, _ copies: CopyServer, _ rota: BackupRota) {
-        guard context.configuration.backup.destination != nil,
-            let schedule = BackupSchedule(context.configuration.backup.schedule)
+    package init?(_ environment: NodeEnvironment, _ database: any JobDatabase, _ rota: BackupRota) {
+        guard environment.configuration.backup.destination != nil,
+            let schedule = BackupSchedule(environment.configuration.backup.schedule)
         else { return nil }
-        self.context = context
-        self.driver = driver
+        self.environment = environment
+        self.database = database
         self.schedule = schedule
-        self.copies = copies
         self.rota = rota
-        keys = MemberKeys(context)
-        threads = context.consensus.threads
-        logger = context.logger
-        trial = BackupTrial(context.configuration, logger: context.logger)
+        keys = MemberKeys(environment)
+        trial = BackupTrial(environment.configuration, logger: environment.logger)
     }
 
     /// Whether this member's database is fit for a copy.
-    var isAble: Bool {
-        let follows = driver.role.state == .replica && !context.isLeftBehind && driver.stoppedAt == nil
-        return driver.deviation == nil && (driver.isPrimary || follows)
-    }
+    var isAble: Bool { database.isFitForBackup }
 
     package func start() {
-        let interval = Duration.seconds(context.configuration.backup.logIntervalSeconds)
+        let interval = Duration.seconds(environment.configuration.backup.logIntervalSeconds)
         loop = Task {
             while !Task.isCancelled {
                 // Often enough to notice an administrator's request; the log is stored at its own pace.
@@ -125,10 +120,12 @@ package final class Backups {
 
     /// The leader has better things to do, unless it is alone.
     private func tryIfDue() {
-        guard trying == nil, copying == nil, let candidate, !driver.isPrimary || context.isOnlyDatabase else { return }
+        guard trying == nil, copying == nil, let candidate, !database.isPrimary || cluster.isOnlyDatabase else {
+            return
+        }
         trying = Task {
-            let hasTried = await trial.runIfDue(candidate.newest, proven: candidate.proven) { [context] in
-                context.record("backup", $0)
+            let hasTried = await trial.runIfDue(candidate.newest, proven: candidate.proven) { [history] in
+                history.record("backup", $0)
             }
             if hasTried { catalog = nil }
             trying = nil
@@ -139,12 +136,12 @@ package final class Backups {
         if let catalog, copying != nil || (ContinuousClock.now < nextLookAt && keys.isCurrent(catalog)) {
             return catalog
         }
-        await context.awaitFirstReports()
+        await cluster.awaitFirstReports()
         try await keys.retry()
         keys.update()
         let (ring, policy) = (keys.ring, keys.policy)
-        let (configuration, identity) = (context.configuration, context.identity)
-        let (era, state, isAsked) = (context.consensus.raft.term.era, context.store, !rota.requests.isEmpty)
+        let (configuration, identity) = (environment.configuration, environment.identity)
+        let (era, state, isAsked) = (cluster.term.era, history.store, !rota.requests.isEmpty)
         let (opened, inventory, intervals, proof) = try await BlockingThread.run("backup") {
             let destination = configuration.backup.destination.flatMap { $0.hasPrefix("s3://") ? nil : $0 }
             let folder = destination.map { [UInt8]($0.utf8) }
@@ -174,7 +171,7 @@ package final class Backups {
         candidate = interval.flatMap { $0.chain.copies.last }.map { ($0, proof?.at) }
         status.provenAt = proof?.at.formatted(.iso8601)
         logged =
-            LogPiece.continuation(of: pieces, from: present.map(\.position.lsn), log: context.consensus.log.first)
+            LogPiece.continuation(of: pieces, from: present.map(\.position.lsn), log: cluster.log.first)
             ?? copyingFrom
         catalog = opened
         nextLookAt = .now + Self.lookInterval
@@ -193,7 +190,7 @@ package final class Backups {
         let reason = "\(error)"
         if status.failure != reason {
             logger.error("cannot make a backup: \(reason). The agent tries again")
-            context.record("backup", "cannot make a backup: \(reason)")
+            history.record("backup", "cannot make a backup: \(reason)")
         }
         status.failure = reason
     }
@@ -203,10 +200,10 @@ package final class Backups {
     private func storeLog(in catalog: BackupCatalog) async throws {
         guard var end = logged else { return }
         let now = Date()
-        let log = context.consensus.log
-        let committed = context.consensus.raft.committed
+        let log = cluster.log
+        let committed = cluster.committed
         // With nothing under way, nothing older can still come from a leader that is heard of.
-        let isQuiet = log.last <= committed && context.consensus.raft.leader != nil
+        let isQuiet = log.last <= committed && cluster.leader != nil
         try await noteEvents(after: end, in: catalog)
         var lastWrite: Date?
         while end < committed {
@@ -224,7 +221,7 @@ package final class Backups {
                 return
             }
             guard let last = batches.last?.last else { break }
-            let piece = LogPiece(era: context.consensus.raft.term.era, first: from, last: last)
+            let piece = LogPiece(era: cluster.term.era, first: from, last: last)
             try await BlockingThread.run("backup") {
                 try catalog.put(piece, batches.flatMap { Array($0.bytes.readableBytesView) })
             }
@@ -238,7 +235,7 @@ package final class Backups {
             lastWrite = max(lastWrite ?? time, time)
         }
         if let lastWrite {
-            let stored = StoredLogEnd(era: context.consensus.raft.term.era, lsn: end, time: lastWrite)
+            let stored = StoredLogEnd(era: cluster.term.era, lsn: end, time: lastWrite)
             try await BlockingThread.run("backup") { try catalog.put(stored) }
         }
         if let lastWrite, status.restorableSince != nil {
@@ -251,16 +248,16 @@ package final class Backups {
     }
 
     private func noteEvents(after lsn: LSN, in catalog: BackupCatalog) async throws {
-        let known = driver.isPrimary ? driver.monitor?.disabledEvents : driver.records.disabledEvents
+        let known = database.disabledEvents
         guard let known, known != notedEvents else { return }
-        let change = DisabledEvents.Change(era: context.consensus.raft.term.era, after: lsn, names: known)
+        let change = DisabledEvents.Change(era: cluster.term.era, after: lsn, names: known)
         try await BlockingThread.run("backup") { try catalog.note(change) }
         notedEvents = known
     }
 
     /// For so long a member may follow a leader that is silent, and their clocks may differ by a second.
     private var silenceMax: Duration {
-        .milliseconds(context.configuration.cluster.electionTimeoutMaxMs) + .seconds(1)
+        .milliseconds(environment.configuration.cluster.electionTimeoutMaxMs) + .seconds(1)
     }
 
     /// Without the log that was written meanwhile, a copy is no backup. The loop stores it.
@@ -296,7 +293,7 @@ package final class Backups {
                 logger.notice(
                     "the backup is complete",
                     metadata: ["id": "\(record.id)", "stored_mb": "\(record.storedBytes >> 20)"])
-                context.record("backup", "copy \(record.id), \(record.storedBytes >> 20) MB")
+                history.record("backup", "copy \(record.id), \(record.storedBytes >> 20) MB")
             } catch {
                 notBefore = .now + Self.pauseBeforeCopy(failedCopies)
                 failedCopies += 1
@@ -309,9 +306,9 @@ package final class Backups {
     }
 
     private func copy(into catalog: BackupCatalog) async throws -> BackupRecord {
-        let (log, threads) = (context.consensus.log, threads)
+        let (log, threads) = (cluster.log, threads)
         let id = try await BlockingThread.run("backup") { try catalog.unusedID(at: Date()) }
-        let committed = context.consensus.raft.committed
+        let committed = cluster.committed
         let (start, term, state) = try await threads.runIfActive {
             let start = try log.start(ofCopyAt: committed)
             return (start, log.term(at: start), try log.state(through: start))
@@ -324,7 +321,7 @@ package final class Backups {
         logger.notice("copying the database to the backup destination", metadata: ["id": "\(id)"])
         let line: Descriptor
         let isSpooled = await hasRoomForSpool()
-        switch copies.open(for: "the backups", isSpooled: isSpooled) {
+        switch database.openBackupCopy(isSpooled: isSpooled) {
         case .socket(let number): line = Descriptor(number)
         case .refused(let reason): throw BackupError(reason)
         }
@@ -342,7 +339,7 @@ package final class Backups {
             retry.cancel()
             line.shutDown()
         }
-        let end = context.consensus.raft.committed
+        let end = cluster.committed
         try await storeLog(through: end)
         let (endState, endTime) = try await threads.runIfActive {
             (try log.state(through: end), end < log.first ? nil : try log.read(from: end, bytesMax: 1).first?.time)
@@ -350,8 +347,8 @@ package final class Backups {
         let record = BackupRecord(
             id: id, position: LogPosition(lsn: start, term: term), state: state, end: end, endState: endState,
             finishedAt: Date(), endTime: endTime, content: content,
-            version: driver.monitor?.observation?.versionText ?? "",
-            node: context.identity.nodeID)
+            version: database.versionText ?? "",
+            node: environment.identity.nodeID)
         try await withTaskCancellationHandler {
             try await BlockingThread.run("backup") { try catalog.finish(record, retry: retry) }
         } onCancel: {
@@ -363,7 +360,7 @@ package final class Backups {
 
     /// A failure is reported, and never stops new backups.
     private func prune(_ catalog: BackupCatalog, current: String) async {
-        let keep = context.configuration.backup.keep
+        let keep = environment.configuration.backup.keep
         do {
             try await BlockingThread.run("backup") { try catalog.prune(keep: keep, current: current) }
             pruneFailure = nil
@@ -379,7 +376,7 @@ package final class Backups {
     private static let patienceWithoutSpool = Duration.seconds(300)
 
     private func hasRoomForSpool() async -> Bool {
-        let paths = ServerPaths(dataDirectory: context.configuration.node.dataDirectory)
+        let paths = ServerPaths(dataDirectory: environment.configuration.node.dataDirectory)
         do {
             return try await BlockingThread.run("backup") {
                 let disk = try DiskSpace(of: paths.run)
@@ -395,7 +392,7 @@ package final class Backups {
         // Before it has looked at the store it does not know the copies of the member before it.
         guard rota.isOwnTurn, catalog != nil || newest != nil || status.failure != nil else { return nil }
         var report = status
-        report.member = context.identity.nodeID
+        report.member = environment.identity.nodeID
         report.proofFailure = trial.failure
         report.warnings =
             (status.warnings ?? []) + keys.warnings(current: status.key) + [pruneFailure].compactMap(\.self)

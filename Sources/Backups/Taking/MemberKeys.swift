@@ -1,26 +1,28 @@
 import ClusterCore
+import Config
 import Cryptography
-import NodeRuntime
+import Platform
 import ReplicatedLog
+import Replication
 
 /// The keys with which this member and the others can read backups.
 @NodeLoop
-package final class MemberKeys {
-    private let context: NodeContext
+package final class MemberKeys: NodeComponent {
+    package let environment: NodeEnvironment
     package var ring: KeyRing
     /// The last report of each member that makes backups. It is kept while that member restarts.
     private var reported: [NodeNumber: [String]?] = [:]
 
-    init(_ context: NodeContext) {
-        self.context = context
-        ring = KeyRing(context.configuration)
+    init(_ environment: NodeEnvironment) {
+        self.environment = environment
+        ring = KeyRing(environment.configuration)
     }
 
     /// The preferred key comes first.
     var ownIDs: [String] { policy.own.map { "\($0.id)" } }
 
     func update() {
-        for (member, report) in context.reports
+        for (member, report) in cluster.reports
         where report.content.backupKeys != nil || report.content.canMakeBackups == true {
             reported[member] = .some(report.content.backupKeys)
         }
@@ -29,13 +31,14 @@ package final class MemberKeys {
     /// Reads the files again if the one for backups was unreadable.
     func retry() async throws {
         guard (try? ring.backupKeys()) == nil else { return }
-        ring = try await BlockingThread.run("keys") { [configuration = context.configuration] in KeyRing(configuration)
+        ring = try await BlockingThread.run("keys") { [configuration = environment.configuration] in
+            KeyRing(configuration)
         }
     }
 
     var policy: BackupKeyPolicy {
         var policy = BackupKeyPolicy(own: (try? ring.backupKeys()) ?? [])
-        for member in context.others { policy.others[member.id] = reported[member.number] }
+        for member in cluster.others { policy.others[member.id] = reported[member.number] }
         return policy
     }
 
@@ -49,7 +52,7 @@ package final class MemberKeys {
     /// - Parameter current: The id of the key that encrypts new backups.
     func warnings(current: String?) -> [String] {
         var all = policy.others.compactMapValues { $0 }
-        all[context.identity.nodeID] = ownIDs
+        all[environment.identity.nodeID] = ownIDs
         let wanted = Set(([current] + all.values.map(\.first)).compactMap(\.self))
         return wanted.sorted().compactMap { key in
             let lacking = all.filter { !$0.value.contains(key) }.keys.sorted()

@@ -1,6 +1,7 @@
+import Config
 import Foundation
-import Keeper
-import NodeRuntime
+import MariaDBServer
+import Platform
 
 /// The `database.server_options` that make a managed server behave like an existing one.
 struct AdoptedOptions {
@@ -26,7 +27,7 @@ struct AdoptedOptions {
 
     init(_ server: ExistingServer) throws {
         (old, oldDirectory) = (server.profile, server.dataDirectory)
-        knownOptions = old.settable.union(ServerProgram.optionNames(of: try ManagedServer.find("mariadbd")))
+        knownOptions = old.settable.union(ServerProgram.optionNames(of: try ServerProgram.require("mariadbd")))
         installedPlugins = try server.installedPlugins().map(\.name)
         verbatim = try server.loadedLibraries().map { OptionLine(name: "plugin_load_add", value: $0) }
 

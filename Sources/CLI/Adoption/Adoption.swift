@@ -1,11 +1,14 @@
 import ClusterCore
+import Config
+import DataTransfer
 import Foundation
 import Glibc
-import Keeper
 import Logging
-import NodeRuntime
+import MariaDBServer
+import Platform
 import Probes
 import ReplicatedLog
+import Replication
 import WANLink
 
 /// Makes the data of an existing server the beginning of a new cluster. The files are moved, not copied.
@@ -162,9 +165,9 @@ struct Adoption {
 
     private func giveToOwner() throws {
         guard let owner, geteuid() == 0 else { return }
-        try ManagedServer.run("/bin/chown", ["-RL", "\(owner):", paths.dataDirectory])
+        try ServerProgram.run("/bin/chown", ["-RL", "\(owner):", paths.dataDirectory])
         // For the copies beside them.
-        if isLink(paths.data) { try ManagedServer.run("/bin/chown", ["\(owner):", server.dataDirectory]) }
+        if isLink(paths.data) { try ServerProgram.run("/bin/chown", ["\(owner):", server.dataDirectory]) }
     }
 
     /// Puts everything back, so that the old server can go on.
@@ -198,7 +201,7 @@ struct Adoption {
                     try DurableFile.move(aside + "/" + file, to: server.dataDirectory + "/" + file)
                 }
             }
-            try ManagedServer.run("/bin/chown", ["-RL", oldOwner, server.dataDirectory])
+            try ServerProgram.run("/bin/chown", ["-RL", oldOwner, server.dataDirectory])
         } catch {
             return
                 "The files could not be put back either: \(error). No data is deleted. Move the files from \(paths.data) to "

@@ -1,6 +1,6 @@
+import Config
 import Foundation
-import Keeper
-import NodeRuntime
+import MariaDBServer
 
 /// Finds the options with which a trial server equals the running one, and lists what still differs. Changes nothing.
 struct AdoptionComparison {

@@ -1,9 +1,10 @@
 import ClusterCore
+import Config
 import Foundation
 import Glibc
-import Keeper
 import MariaDBClient
-import NodeRuntime
+import MariaDBServer
+import Platform
 import Probes
 
 /// A MariaDB server that runs on this host without an agent.
@@ -72,7 +73,7 @@ struct ExistingServer {
                 "MariaDB \(version) is too old. Upgrade the server first: to 10.6.19, 10.11.9, 11.4.3 or later"
             )
         }
-        if let installed = ServerProgram.version(of: try ManagedServer.find("mariadbd")),
+        if let installed = ServerProgram.version(of: try ServerProgram.require("mariadbd")),
             installed.series != version.series
         {
             obstacles.append("it runs MariaDB \(version), but \(installed) is installed: finish that upgrade first")
@@ -126,7 +127,7 @@ struct ExistingServer {
     /// The options of its option files and its command line.
     func startOptions() -> [OptionLine] {
         let selectors = arguments.filter { $0.hasPrefix("--defaults-") || $0 == "--no-defaults" }
-        let printed = try? ManagedServer.run("/usr/bin/env", context + ["my_print_defaults"] + selectors + ["--mysqld"])
+        let printed = try? ServerProgram.run("/usr/bin/env", context + ["my_print_defaults"] + selectors + ["--mysqld"])
         return ((printed ?? "").split(separator: "\n").map(String.init) + arguments).filter { $0.hasPrefix("--") }
             .map { OptionLine(argument: String($0.dropFirst(2))) }
     }
@@ -236,7 +237,7 @@ struct ExistingServer {
     func restart(_ service: SystemService?, as user: uid_t) throws {
         if let service { return try service.switchOn() }
         let command =
-            ["/usr/bin/env"] + context + ["setsid", try ManagedServer.find("mariadbd")] + arguments.dropFirst()
+            ["/usr/bin/env"] + context + ["setsid", try ServerProgram.require("mariadbd")] + arguments.dropFirst()
         _ = try ChildProcess.spawn(command + (geteuid() == 0 ? ["--user=\(user)"] : []), log: "/dev/null")
         let deadline = ContinuousClock.now + .seconds(120)
         while (try? SQLSession(session.configuration)) == nil {

@@ -1,7 +1,7 @@
 import Foundation
 import Glibc
-import Keeper
-import NodeRuntime
+import MariaDBServer
+import Platform
 
 /// The folder of a packaged server's socket, such as `/run/mysqld`.
 ///
@@ -37,6 +37,6 @@ struct SocketDirectory {
     }
 
     private func setOwner(_ user: String) throws {
-        try ManagedServer.run("/usr/bin/install", ["-d", "-m", "0755", "-o", user, root + name])
+        try ServerProgram.run("/usr/bin/install", ["-d", "-m", "0755", "-o", user, root + name])
     }
 }

@@ -1,8 +1,9 @@
+import Config
 import Foundation
 import Glibc
-import Keeper
 import MariaDBClient
-import NodeRuntime
+import MariaDBServer
+import Platform
 
 /// A service of systemd, with the sockets that start it: Debian's `mariadb.socket` takes the server's port at each boot.
 struct SystemService {
@@ -14,15 +15,15 @@ struct SystemService {
         sockets = try Self.property("TriggeredBy", of: name).split(separator: " ").map(String.init)
     }
 
-    func switchOff() throws { try ManagedServer.run("/bin/systemctl", ["disable", "--now", name] + sockets) }
+    func switchOff() throws { try ServerProgram.run("/bin/systemctl", ["disable", "--now", name] + sockets) }
 
     func switchOn() throws {
-        try ManagedServer.run("/bin/systemctl", ["enable", name] + sockets)
-        try ManagedServer.run("/bin/systemctl", ["start", name])
+        try ServerProgram.run("/bin/systemctl", ["enable", name] + sockets)
+        try ServerProgram.run("/bin/systemctl", ["start", name])
     }
 
     static func property(_ property: String, of name: String) throws -> String {
-        try ManagedServer.run("/bin/systemctl", ["show", "-p", property, "--value", name])
+        try ServerProgram.run("/bin/systemctl", ["show", "-p", property, "--value", name])
             .trimmingCharacters(in: .whitespacesAndNewlines)
     }
 }
@@ -45,7 +46,7 @@ struct AgentService {
     /// Returns when the database takes writes.
     func start(_ configuration: Configuration) throws {
         try SocketDirectory(of: configuration.database.socket)?.take(for: SystemUser.service)
-        try ManagedServer.run("/bin/systemctl", ["enable", "--now", "wolfscale"])
+        try ServerProgram.run("/bin/systemctl", ["enable", "--now", "wolfscale"])
         let login = SQLConfiguration(address: configuration.sqlAddress, user: NSUserName())
         let log = ServerPaths(dataDirectory: configuration.node.dataDirectory).errorLog
         let deadline = ContinuousClock.now + Self.startTimeout
@@ -62,7 +63,7 @@ struct AgentService {
 
     /// Stops the agent and its server, and disables the service.
     func remove(_ paths: ServerPaths) throws {
-        try ManagedServer.run("/bin/systemctl", ["disable", "--now", "wolfscale"])
+        try ServerProgram.run("/bin/systemctl", ["disable", "--now", "wolfscale"])
         // An agent that has crashed leaves its server running.
         guard let server = ServerProcess.adopt(pidFile: paths.pidFile, marker: paths.marker) else { return }
         server.signal(SIGKILL)

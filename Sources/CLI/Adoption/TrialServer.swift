@@ -1,10 +1,11 @@
 import Backups
 import ClusterCore
+import Config
 import Foundation
 import Glibc
-import Keeper
 import MariaDBClient
-import NodeRuntime
+import MariaDBServer
+import Platform
 
 /// Starts a server as the agent would, but on a port and socket that no client knows, and stops it again.
 struct TrialServer {
@@ -80,7 +81,7 @@ struct TrialServer {
         try DurableFile.write("", to: paths.errorLog)
         try giveToOwner(paths.run, paths.errorLog)
         let server = try ChildProcess.spawn(
-            [try ManagedServer.find("mariadbd"), paths.marker] + arguments, log: paths.errorLog)
+            [try ServerProgram.require("mariadbd"), paths.marker] + arguments, log: paths.errorLog)
         var hasEnded = false
         defer {
             if !hasEnded {
@@ -106,7 +107,7 @@ struct TrialServer {
 
     private func giveToOwner(_ paths: String...) throws {
         guard let owner, geteuid() == 0 else { return }
-        try ManagedServer.run("/bin/chown", ["-R", "\(owner):"] + paths)
+        try ServerProgram.run("/bin/chown", ["-R", "\(owner):"] + paths)
     }
 
     private static func errors(in log: String) -> String? {

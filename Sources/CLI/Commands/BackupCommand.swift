@@ -2,10 +2,11 @@ import APIModel
 import ArgumentParser
 import Backups
 import ClusterCore
+import Config
 import Foundation
 import Logging
 import MariaDBClient
-import NodeRuntime
+import Platform
 
 struct BackupCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

@@ -1,8 +1,9 @@
 import ArgumentParser
 import ClusterCore
+import Config
 import Foundation
-import Keeper
-import NodeRuntime
+import Galera
+import Platform
 
 extension BridgeCommand {
     struct Prepare: ParsableCommand {

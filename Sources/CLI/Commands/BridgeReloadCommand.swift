@@ -1,7 +1,7 @@
 import APIModel
 import ArgumentParser
 import Foundation
-import NodeRuntime
+import Platform
 
 extension BridgeCommand {
     struct Reload: AsyncParsableCommand {

@@ -1,8 +1,9 @@
 import APIModel
 import Agent
 import ArgumentParser
+import Config
 import Foundation
-import NodeRuntime
+import Platform
 import WANLink
 
 struct CertCommand: ParsableCommand {

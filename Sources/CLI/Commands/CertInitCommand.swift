@@ -1,7 +1,8 @@
 import Agent
 import ArgumentParser
+import Config
 import Foundation
-import NodeRuntime
+import Platform
 import WANLink
 
 struct CertInitCommand: ParsableCommand {

@@ -1,8 +1,9 @@
 import Agent
 import ArgumentParser
 import ClusterCore
+import Config
 import Foundation
-import NodeRuntime
+import Platform
 import WANLink
 
 struct CertShowCommand: ParsableCommand {

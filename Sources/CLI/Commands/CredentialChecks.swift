@@ -1,9 +1,10 @@
 import Agent
 import Backups
 import ClusterCore
+import Config
 import Cryptography
 import Foundation
-import NodeRuntime
+import Platform
 import ReplicatedLog
 import WANLink
 

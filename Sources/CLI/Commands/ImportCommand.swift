@@ -1,7 +1,7 @@
 import APIModel
 import ArgumentParser
 import Foundation
-import NodeRuntime
+import Platform
 
 struct ImportCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

@@ -1,6 +1,7 @@
 import ArgumentParser
+import Config
 import Foundation
-import NodeRuntime
+import Platform
 import WANLink
 
 struct InfoCommand: ParsableCommand {

@@ -1,7 +1,8 @@
 import ArgumentParser
+import Config
 import Foundation
 import Glibc
-import NodeRuntime
+import Platform
 
 struct InitCommand: ParsableCommand {
     static let configuration = CommandConfiguration(

@@ -1,8 +1,9 @@
 import ArgumentParser
 import Backups
+import Config
 import Cryptography
 import Foundation
-import NodeRuntime
+import Platform
 import ReplicatedLog
 
 struct KeysCommand: AsyncParsableCommand {

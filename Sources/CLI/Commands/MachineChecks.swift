@@ -1,10 +1,11 @@
 import Agent
 import Backups
 import ClusterCore
+import Config
 import Foundation
-import Keeper
 import MariaDBClient
-import NodeRuntime
+import MariaDBServer
+import Platform
 import Probes
 import ReplicatedLog
 import WANLink

@@ -1,8 +1,9 @@
 import APIModel
 import Backups
 import ClusterCore
+import Config
 import Foundation
-import NodeRuntime
+import Platform
 import Probes
 
 /// What a host and its cluster lack for real data, each with its remedy. docs/production.md has the same list with more words.

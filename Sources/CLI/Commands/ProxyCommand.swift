@@ -1,6 +1,6 @@
 import Agent
 import ArgumentParser
-import NodeRuntime
+import Config
 import WANLink
 
 struct ProxyCommand: AsyncParsableCommand {

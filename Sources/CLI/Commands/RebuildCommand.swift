@@ -2,8 +2,8 @@ import APIModel
 import ArgumentParser
 import ClusterCore
 import Foundation
-import Keeper
-import NodeRuntime
+import MariaDBServer
+import Platform
 
 struct RebuildCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

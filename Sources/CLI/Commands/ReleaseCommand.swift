@@ -1,10 +1,11 @@
 import ArgumentParser
 import ClusterCore
+import Config
 import Foundation
 import Glibc
-import Keeper
 import Logging
-import NodeRuntime
+import MariaDBServer
+import Platform
 import ReplicatedLog
 
 struct ReleaseCommand: ParsableCommand {
@@ -111,7 +112,7 @@ struct ReleaseCommand: ParsableCommand {
             try DurableFile.move(source, to: target)
         }
         if source != data { try files.removeItem(atPath: data) }
-        if geteuid() == 0, getpwnam(owner) != nil { try ManagedServer.run("/bin/chown", ["-R", "\(owner):", to]) }
+        if geteuid() == 0, getpwnam(owner) != nil { try ServerProgram.run("/bin/chown", ["-R", "\(owner):", to]) }
         try DurableFile.syncFileSystem(of: to)
     }
 }

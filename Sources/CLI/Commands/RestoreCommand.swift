@@ -2,10 +2,11 @@ import Agent
 import ArgumentParser
 import Backups
 import ClusterCore
+import Config
 import Foundation
 import Logging
 import MariaDBClient
-import NodeRuntime
+import Platform
 import Synchronization
 
 struct RestoreCommand: AsyncParsableCommand {

@@ -1,8 +1,8 @@
 import Agent
 import ArgumentParser
+import Config
 import Foundation
 import Logging
-import NodeRuntime
 import WANLink
 
 struct StartCommand: AsyncParsableCommand {

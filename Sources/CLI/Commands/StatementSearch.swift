@@ -1,7 +1,7 @@
 import ClusterCore
 import Foundation
 import MariaDBWire
-import NodeRuntime
+import Platform
 import ReplicatedLog
 
 /// Finds a statement in the log, so that somebody can return to the moment before it.

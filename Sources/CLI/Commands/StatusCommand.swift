@@ -3,7 +3,8 @@ import Agent
 import ArgumentParser
 import ClusterCore
 import Foundation
-import NodeRuntime
+import Platform
+import Replication
 
 struct StatusCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

@@ -2,7 +2,7 @@ import APIModel
 import ArgumentParser
 import ClusterCore
 import Foundation
-import NodeRuntime
+import Platform
 
 struct SwitchoverCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

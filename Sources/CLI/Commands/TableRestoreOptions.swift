@@ -1,10 +1,11 @@
 import ArgumentParser
 import Backups
 import ClusterCore
+import Config
 import Foundation
 import Logging
 import MariaDBClient
-import NodeRuntime
+import Platform
 import Probes
 
 /// `restore --table` and `restore --schema`: puts tables as they were beside the live ones.

@@ -1,8 +1,9 @@
 import API
 import Agent
 import ArgumentParser
+import Config
 import Foundation
-import NodeRuntime
+import Platform
 
 struct TokenCommand: ParsableCommand {
     static let configuration = CommandConfiguration(

@@ -1,7 +1,8 @@
 import ArgumentParser
+import Config
 import Foundation
-import Keeper
-import NodeRuntime
+import Galera
+import Platform
 
 struct ValidateCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

@@ -3,7 +3,7 @@ import ArgumentParser
 import Dispatch
 import Foundation
 import Glibc
-import NodeRuntime
+import Platform
 import Synchronization
 
 struct VerifyCommand: AsyncParsableCommand {

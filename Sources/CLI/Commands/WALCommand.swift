@@ -1,7 +1,8 @@
 import ArgumentParser
 import ClusterCore
+import Config
 import Foundation
-import NodeRuntime
+import Platform
 import ReplicatedLog
 
 struct WALCommand: AsyncParsableCommand {

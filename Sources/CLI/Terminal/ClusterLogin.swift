@@ -1,8 +1,9 @@
 import APIModel
+import Config
 import Foundation
 import MariaDBClient
 import MariaDBWire
-import NodeRuntime
+import Platform
 import WANLink
 
 /// How a command on this host writes into the cluster, whoever leads: through the proxy, as an account of its own. Without a proxy it

@@ -1,5 +1,5 @@
 import Foundation
-import NodeRuntime
+import Platform
 
 /// Asks a person before something is done. On standard error, so that `--json` stays readable.
 enum Confirmation {

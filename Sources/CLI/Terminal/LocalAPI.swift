@@ -1,10 +1,11 @@
 import API
 import Agent
+import Config
 import Cryptography
 import Foundation
 import NIOCore
 import NIOHTTP1
-import NodeRuntime
+import Platform
 
 /// The HTTP API of the agent on this machine, as the commands use it.
 struct LocalAPI: Sendable {

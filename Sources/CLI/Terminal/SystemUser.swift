@@ -1,6 +1,6 @@
 import Foundation
 import Glibc
-import NodeRuntime
+import Platform
 
 /// A user of the operating system, for commands that root runs on the agent's behalf.
 struct SystemUser {

@@ -1,7 +1,7 @@
 import APIModel
 import ClusterCore
 import Foundation
-import NodeRuntime
+import Platform
 
 /// What `wolfscale upgrade next` does on one host. Every step looks first at what is, so it may be interrupted and run again.
 struct UpgradeStep {

@@ -12,7 +12,7 @@
 /// ``SiteLease`` keeps B7: where a site can take over automatically, two sites are never writable at once.
 ///
 /// One order is under way at a time, as in ``DatabaseRole``.
-public struct Bridge: Sendable, Hashable {
+public struct Bridge: RoleMachine, Sendable, Hashable {
     public internal(set) var state = BridgeState.waiting
     public private(set) var leadership: LeadershipView = .unknown(term: .zero)
     /// Whether the site's nodes may take writes, as far as this agent has had a say.
@@ -26,7 +26,7 @@ public struct Bridge: Sendable, Hashable {
     var isClosed = false
     /// Where the log here and the cluster's part for good; nil when they don't.
     public internal(set) var divergedAt: LSN?
-    private var underWay: BridgeOrder?
+    private var underWay: RoleOrder<BridgeAction>?
     private var lastOrderID: UInt64 = 0
     private var mayLead = false
     /// What is not in the log yet was given up, so a node that can't be reached does not keep the site here.
@@ -80,7 +80,7 @@ public struct Bridge: Sendable, Hashable {
         return effects
     }
 
-    public func isCurrent(_ order: BridgeOrder) -> Bool { underWay == order }
+    public func isCurrent(_ order: RoleOrder<BridgeAction>) -> Bool { underWay == order }
 
     var isIdle: Bool { underWay == nil }
 
@@ -191,7 +191,7 @@ public struct Bridge: Sendable, Hashable {
 
     mutating func order(_ action: BridgeAction, _ effects: inout BridgeEffects) {
         lastOrderID += 1
-        let order = BridgeOrder(id: lastOrderID, action: action)
+        let order = RoleOrder(id: lastOrderID, action: action)
         underWay = order
         effects.order = order
     }

@@ -1,4 +1,4 @@
-public enum BridgeEvent: Sendable, Hashable {
+public enum BridgeEvent: RoleEvent, Sendable, Hashable {
     case leadership(LeadershipView)
     /// Which endpoint is the best one now; nil when none may be used, with the reason.
     case endpoint(EndpointID?, reason: String)
@@ -28,17 +28,17 @@ public enum BridgeEvent: Sendable, Hashable {
 }
 
 /// What the runtime has to do, in this order.
-public struct BridgeEffects: Sendable, Hashable {
+public struct BridgeEffects: RoleEffects, Sendable, Hashable {
     /// Whether the nodes of the site may take writes; a node that comes back is set likewise. Nil: unchanged.
     public var site: SitePolicy?
     /// Carry this out; it supersedes the order before it.
-    public var order: BridgeOrder?
+    public var order: RoleOrder<BridgeAction>?
     /// Whether Raft may make this node the leader. Nil: unchanged.
     public var mayLead: Bool?
     /// Give leadership up: this site can't serve.
     public var resign: String?
     /// Hand leadership over: the site is closed and all it wrote is in the log.
-    public var handOver: DatabaseEffects.HandOver?
+    public var handOver: HandOver?
     /// For the event history.
     public var notes: [BridgeNotice] = []
 

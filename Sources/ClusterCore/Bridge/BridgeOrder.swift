@@ -6,14 +6,6 @@ public struct EndpointID: Sendable, Hashable, Comparable, CustomStringConvertibl
     public static func < (a: EndpointID, b: EndpointID) -> Bool { a.index < b.index }
 }
 
-/// Something to be done at the local Galera cluster. One is under way at a time; its outcome comes back as
-/// ``BridgeEvent/finished(_:_:)`` with the same ``BridgeOrder/id``.
-public struct BridgeOrder: Sendable, Hashable {
-    /// Rises with every order, so that the outcome of a superseded one is told from the present one's.
-    public var id: UInt64
-    public var action: BridgeAction
-}
-
 public enum BridgeAction: Sendable, Hashable {
     /// End the capture, and set `read_only` on every node. Fails when a node of the primary component could not be reached. → `.done`
     case close

@@ -49,7 +49,7 @@ public struct SiteLease: Sendable {
     public init(electionTimeout: Duration) { duration = max(electionTimeout, Self.durationMin) }
 
     /// Call this regularly. Calling it late only makes this agent wait longer.
-    public mutating func observe(_ raft: Raft, now: Instant) {
+    public mutating func observe(_ raft: some RaftState, now: Instant) {
         if let term = raft.leadingTerm, election?.term != term { election = (term, now) }
         for member in raft.membership.members {
             guard let term = member.lease?.restartTerm, restarts[member.number]?.term != term else { continue }
@@ -57,7 +57,7 @@ public struct SiteLease: Sendable {
         }
     }
 
-    public func status(_ raft: Raft, now: Instant) -> Status {
+    public func status(_ raft: some RaftState, now: Instant) -> Status {
         guard let election, election.term == raft.leadingTerm, raft.noOpCommitted else {
             return Self.isRequired(raft) ? .missing : .notRequired
         }
@@ -77,7 +77,7 @@ public struct SiteLease: Sendable {
     }
 
     /// Whether a majority could elect another site. A witness that is still catching up counts.
-    public static func isRequired(_ raft: Raft) -> Bool {
+    public static func isRequired(_ raft: some RaftState) -> Bool {
         raft.membershipRecords.contains { record in
             record.membership.voters.count > 2
                 || record.membership.members.contains { ($0.promoteTo ?? $0.role) == .witness }
@@ -85,7 +85,7 @@ public struct SiteLease: Sendable {
     }
 
     /// Whether this agent should leave the leadership to a site whose agent is restarting.
-    public func awaitsRestart(_ raft: Raft, now: Instant) -> Bool {
+    public func awaitsRestart(_ raft: some RaftState, now: Instant) -> Bool {
         raft.membership.members.contains { member in
             member.number != raft.node && restartEnd(member).map { now < $0 } == true
         }
@@ -96,7 +96,7 @@ public struct SiteLease: Sendable {
     /// What to propose so that this site may be writable; nil if nothing is to be proposed now.
     ///
     /// - Parameter mayShorten: Whether no node still has an expiry from an earlier run of this agent.
-    public func claim(_ raft: Raft, now: Instant, mayShorten: Bool) -> Membership? {
+    public func claim(_ raft: some RaftState, now: Instant, mayShorten: Bool) -> Membership? {
         guard let election, election.term == raft.leadingTerm, raft.noOpCommitted, announcement == nil else {
             return nil
         }
@@ -106,14 +106,14 @@ public struct SiteLease: Sendable {
     }
 
     /// What to propose once every node is read-only, so that the next site need not wait.
-    public func release(_ raft: Raft) -> Membership? {
+    public func release(_ raft: some RaftState) -> Membership? {
         guard var own = raft.membership[raft.node], own.lease != nil else { return nil }
         own.lease = nil
         return raft.membership.setting(own)
     }
 
     /// What to propose before a clean stop; nil if this site holds no lease.
-    public mutating func announceRestart(_ raft: Raft, now: Instant) -> Membership? {
+    public mutating func announceRestart(_ raft: some RaftState, now: Instant) -> Membership? {
         guard case .held = status(raft, now: now), var own = raft.membership[raft.node] else { return nil }
         if announcement?.term != raft.term { announcement = (raft.term, now) }
         own.lease?.restartTerm = raft.term
@@ -123,7 +123,7 @@ public struct SiteLease: Sendable {
     private func record() -> LeaseRecord { LeaseRecord(durationMS: UInt64(duration / .milliseconds(1))) }
 
     /// The membership in which only this member has a record; nil if that is the present one.
-    private static func recording(_ record: LeaseRecord?, in raft: Raft) -> Membership? {
+    private static func recording(_ record: LeaseRecord?, in raft: some RaftState) -> Membership? {
         var changed = raft.membership
         for var member in changed.members {
             member.lease = member.number == raft.node ? record : nil

@@ -1,11 +1,3 @@
-/// Something to be done to the local database. One is under way at a time; its outcome comes back as
-/// ``DatabaseEvent/finished(_:_:)`` with the same ``DatabaseOrder/id``.
-public struct DatabaseOrder: Sendable, Hashable {
-    /// Rises with every order, so that the outcome of a superseded one is told from the present one's.
-    public var id: UInt64
-    public var action: DatabaseAction
-}
-
 public enum DatabaseAction: Sendable, Hashable {
     /// Start the server as SLAVE, read-only; adopt it when it runs already. → `.started`
     case start

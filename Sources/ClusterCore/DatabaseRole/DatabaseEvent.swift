@@ -1,28 +1,4 @@
-/// What Raft says of this node, as far as the database is concerned.
-public enum LeadershipView: Sendable, Hashable {
-    /// No leader is known.
-    case unknown(term: Term)
-    /// Another node leads. `settled`: an entry of this term is committed here, so the log holds all that earlier terms committed.
-    case follower(term: Term, settled: Bool)
-    /// This node leads; `noOp` is this term's first entry, and `settled` says that it is committed.
-    case leader(term: Term, noOp: LSN, settled: Bool)
-
-    public var term: Term {
-        switch self {
-        case .unknown(let term), .follower(let term, _), .leader(let term, _, _): term
-        }
-    }
-    var isOwn: Bool { if case .leader = self { true } else { false } }
-    func isOwn(in term: Term) -> Bool { isOwn && self.term == term }
-    var isSettled: Bool {
-        switch self {
-        case .unknown: false
-        case .follower(_, let settled), .leader(_, _, let settled): settled
-        }
-    }
-}
-
-public enum DatabaseEvent: Sendable, Hashable {
+public enum DatabaseEvent: RoleEvent, Sendable, Hashable {
     case leadership(LeadershipView)
     case finished(UInt64, DatabaseOutcome)
     /// The server process ended, or was found hanging; never by our order.
@@ -52,9 +28,9 @@ public enum DatabaseEvent: Sendable, Hashable {
 }
 
 /// What the runtime has to do, in this order.
-public struct DatabaseEffects: Sendable, Hashable {
+public struct DatabaseEffects: RoleEffects, Sendable, Hashable {
     /// Carry this out; it supersedes the order before it.
-    public var order: DatabaseOrder?
+    public var order: RoleOrder<DatabaseAction>?
     /// Whether Raft may make this node the leader. Nil: unchanged.
     public var mayLead: Bool?
     /// Give leadership up, to whomever is most caught up, since this database can't serve.
@@ -66,9 +42,6 @@ public struct DatabaseEffects: Sendable, Hashable {
 
     public init() {}
 
-    public struct HandOver: Sendable, Hashable {
-        public var target: NodeNumber?
-    }
 }
 
 /// One line of the event history: what happened to the database, and why.

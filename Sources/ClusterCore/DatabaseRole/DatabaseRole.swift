@@ -6,11 +6,11 @@
 ///
 /// One order is under way at a time. A newer order supersedes it: the runtime drops the old one's work, and its outcome, should it
 /// still come, is ignored by its id.
-public struct DatabaseRole: Sendable, Hashable {
+public struct DatabaseRole: RoleMachine, Sendable, Hashable {
     public private(set) var state: DatabaseState
     public private(set) var leadership: LeadershipView = .unknown(term: .zero)
 
-    private var underWay: DatabaseOrder?
+    private var underWay: RoleOrder<DatabaseAction>?
     private var lastOrderID: UInt64 = 0
     private var mayLead = false
     /// How often an adopted primary has waited for leadership to be known.
@@ -68,7 +68,7 @@ public struct DatabaseRole: Sendable, Hashable {
     }
 
     /// Whether `order` is the one whose outcome is awaited. The runtime asks before each irreversible act.
-    public func isCurrent(_ order: DatabaseOrder) -> Bool { underWay == order }
+    public func isCurrent(_ order: RoleOrder<DatabaseAction>) -> Bool { underWay == order }
 
     // MARK: Leadership
 
@@ -289,7 +289,7 @@ public struct DatabaseRole: Sendable, Hashable {
         if case .diverged = state, underWay != nil { return }
         switch state {
         // A leader that may be promoted in a moment.
-        case .recovering where leadership.isOwn, .replica where leadership.isOwn: break
+        case .recovering where leadership.isLeader, .replica where leadership.isLeader: break
         case .down, .recovering, .replica, .diverged, .needsProvision:
             note(.rebuilding, reason, &effects)
             enter(.rebuilding(reason: reason), .rebuild, &effects)
@@ -313,7 +313,7 @@ public struct DatabaseRole: Sendable, Hashable {
     private mutating func restart(_ reason: String, _ effects: inout DatabaseEffects) {
         switch state {
         // A leader that may be promoted in a moment.
-        case .recovering where leadership.isOwn, .replica where leadership.isOwn: break
+        case .recovering where leadership.isLeader, .replica where leadership.isLeader: break
         case .recovering, .replica: shutDown(reason, &effects)
         case .primary(let term):
             restartWhenDrained = reason
@@ -371,7 +371,7 @@ public struct DatabaseRole: Sendable, Hashable {
 
     private mutating func order(_ action: DatabaseAction, _ effects: inout DatabaseEffects) {
         lastOrderID += 1
-        let order = DatabaseOrder(id: lastOrderID, action: action)
+        let order = RoleOrder(id: lastOrderID, action: action)
         underWay = order
         effects.order = order
     }

@@ -13,12 +13,15 @@ public struct Instant: Hashable, Comparable, Sendable, CustomStringConvertible {
 
     public static func < (a: Instant, b: Instant) -> Bool { a.nanoseconds < b.nanoseconds }
 
-    /// Saturates at the end of time; a negative duration adds nothing.
+    /// Saturates on overflow; a negative duration adds nothing.
     public static func + (instant: Instant, duration: Duration) -> Instant {
         instant.advanced(byNanoseconds: duration.wholeNanoseconds)
     }
 
-    /// How long after `earlier` this is; nothing when it is not.
+    /// The time from `earlier` to `later`, or zero if they are in the other order.
+    public static func - (later: Instant, earlier: Instant) -> Duration { later.duration(since: earlier) }
+
+    /// The time elapsed since `earlier`, or zero if `earlier` is after this instant.
     public func duration(since earlier: Instant) -> Duration {
         .nanoseconds(Int64(clamping: nanoseconds(since: earlier)))
     }
@@ -35,7 +38,7 @@ public struct Instant: Hashable, Comparable, Sendable, CustomStringConvertible {
 }
 
 extension Duration {
-    /// The nanoseconds in it, cut off below 0 and at 2^63 - 1.
+    /// The duration in nanoseconds, clamped to `0...Int64.max`.
     var wholeNanoseconds: UInt64 {
         let (seconds, attoseconds) = components
         guard seconds >= 0, attoseconds >= 0 else { return 0 }

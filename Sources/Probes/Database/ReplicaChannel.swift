@@ -55,3 +55,8 @@ public struct ReplicaChannel: Sendable, Hashable {
         return Failure(errno: errno, message: ServerMessage.withoutLiterals(message ?? ""))
     }
 }
+
+extension ReplicaChannel {
+    /// The `CHANGE MASTER` options that disable TLS, which replicas require by default from 11.4 on (MDEV-31857).
+    public static let withoutTLS = "MASTER_SSL=0, MASTER_SSL_VERIFY_SERVER_CERT=0"
+}

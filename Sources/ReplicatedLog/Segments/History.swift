@@ -13,7 +13,7 @@ struct UnfinishedTransaction: Hashable, Sendable {
 /// A fragmented transaction counts once its last fragment is there. Its fragments have one term and follow each
 /// other with nothing between them but no-ops and memberships of that term; anything else abandons it, and it does
 /// not count.
-struct History: Hashable, Sendable {
+package struct History: Hashable, Sendable {
     var frontier = GTIDFrontier()
     private(set) var open: UnfinishedTransaction?
 

@@ -6,8 +6,9 @@ import NIOCore
 import Testing
 
 @testable import Backups
+@testable import DataTransfer
 @testable import Importer
-@testable import Keeper
+@testable import MariaDBServer
 
 /// What members say while one copies the other, and what lies in a backup store, which outlives every release.
 @Suite struct FormatTests {

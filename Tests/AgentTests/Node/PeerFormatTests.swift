@@ -9,8 +9,9 @@ import ReplicatedLog
 import Testing
 
 @testable import Agent
-@testable import Keeper
-@testable import NodeRuntime
+@testable import MariaDBServer
+@testable import Orphans
+@testable import Replication
 
 /// What agents tell and ask each other, and what they keep as JSON. During an upgrade they run two releases.
 @Suite struct PeerFormatTests {

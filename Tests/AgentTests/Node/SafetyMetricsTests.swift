@@ -5,7 +5,7 @@ import Probes
 import Testing
 
 @testable import Agent
-@testable import NodeRuntime
+@testable import Config
 
 @Suite struct SafetyMetricsTests {
     private func values(_ families: [MetricFamily]) -> [String: Double] {

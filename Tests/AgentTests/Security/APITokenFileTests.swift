@@ -3,7 +3,8 @@ import Foundation
 import Testing
 
 @testable import Agent
-@testable import NodeRuntime
+@testable import Config
+@testable import Platform
 
 @Suite("The file of the API's tokens") struct APITokenFileTests {
     private func withFolder(_ body: (String) throws -> Void) throws {

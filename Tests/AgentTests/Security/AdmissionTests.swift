@@ -7,7 +7,8 @@ import Testing
 import WANLink
 
 @testable import Agent
-@testable import NodeRuntime
+@testable import Platform
+@testable import Replication
 
 /// What a caller's certificate lets it ask.
 @Suite struct AdmissionTests {
@@ -44,8 +45,8 @@ import WANLink
 
     @NodeLoop @Test func aStolenKeysCertificatesCountNoMore() throws {
         let store = try StateStore(path: ":memory:")
-        let history = History(store, logger: Logger(label: "test"))
-        let removed = RemovedMembers(store: store, history: history, logger: Logger(label: "test"))
+        let history = EventHistory(store, logger: Logger(label: "test"))
+        let removed = RemovedMembers(history: history, logger: Logger(label: "test"))
         let now = Date()
         let member = Member(id: "a", number: NodeNumber(1), role: .voter, site: "", address: "a:1", api: "")
         removed.committed(Membership([member]), now: now)
@@ -57,7 +58,7 @@ import WANLink
         #expect(!removed.learn(renewed: ["a": now + 86_400]), "that would lock a out")
         history.flush()
         #expect(
-            RemovedMembers(store: store, history: history, logger: Logger(label: "test")).objection(to: stolen) != nil)
+            RemovedMembers(history: history, logger: Logger(label: "test")).objection(to: stolen) != nil)
     }
 
     @NodeLoop @Test func aRemovedMembersOldCertificateCountsNoMore() throws {
@@ -66,11 +67,11 @@ import WANLink
         try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
         defer { do { try FileManager.default.removeItem(atPath: folder) } catch { Issue.record(error) } }
         let store = try StateStore(path: folder + "/state.sqlite")
-        let history = History(store, logger: Logger(label: "test"))
+        let history = EventHistory(store, logger: Logger(label: "test"))
         func member(_ id: String, _ number: UInt16) -> Member {
             Member(id: id, number: NodeNumber(number), role: .voter, site: "", address: "\(id):1", api: "")
         }
-        let removed = RemovedMembers(store: store, history: history, logger: Logger(label: "test"))
+        let removed = RemovedMembers(history: history, logger: Logger(label: "test"))
         let now = Date()
         removed.committed(Membership([member("a", 1), member("b", 2)]), now: now)
         let old = try certificate("b", now: now - 60)
@@ -81,10 +82,10 @@ import WANLink
         #expect(removed.objection(to: try certificate("a", now: now - 60)) == nil)
         // It is remembered, also by one that joins later.
         history.flush()
-        #expect(RemovedMembers(store: store, history: history, logger: Logger(label: "test")).objection(to: old) != nil)
+        #expect(RemovedMembers(history: history, logger: Logger(label: "test")).objection(to: old) != nil)
         let other = try StateStore(path: folder + "/other.sqlite")
         try RemovedMembers.learn(removed.all, in: other)
-        let learnt = RemovedMembers(store: other, history: history, logger: Logger(label: "test"))
+        let learnt = RemovedMembers(history: history, logger: Logger(label: "test"))
         learnt.committed(Membership([member("a", 1)]), now: now)
         #expect(learnt.objection(to: old) != nil)
     }

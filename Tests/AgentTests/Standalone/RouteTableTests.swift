@@ -6,7 +6,7 @@ import Proxy
 import Testing
 
 @testable import Agent
-@testable import NodeRuntime
+@testable import Config
 
 @Suite struct RouteTableTests {
     private func at(_ seconds: Double) -> Instant { Instant(nanoseconds: UInt64((1_000 + seconds) * 1e9)) }

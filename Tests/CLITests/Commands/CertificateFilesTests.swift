@@ -5,7 +5,9 @@ import WANLink
 
 @testable import Agent
 @testable import CLI
-@testable import NodeRuntime
+@testable import Config
+@testable import Platform
+@testable import Replication
 
 /// The commands, the checks and the loader, on files.
 @Suite struct CertificateFilesTests {

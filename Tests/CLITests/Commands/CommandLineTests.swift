@@ -4,7 +4,8 @@ import Testing
 
 @testable import Agent
 @testable import CLI
-@testable import NodeRuntime
+@testable import Config
+@testable import Platform
 
 @Suite struct CommandLineTests {
     private func refusal(_ arguments: [String]) -> String? {

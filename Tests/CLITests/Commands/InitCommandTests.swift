@@ -4,7 +4,8 @@ import Testing
 
 @testable import Agent
 @testable import CLI
-@testable import NodeRuntime
+@testable import Config
+@testable import Platform
 
 @Suite struct InitCommandTests {
     private func inFolder(_ body: (URL) throws -> Void) throws {

@@ -6,7 +6,8 @@ import Testing
 
 @testable import Agent
 @testable import CLI
-@testable import NodeRuntime
+@testable import Config
+@testable import Platform
 
 @Suite struct ProductionChecksTests {
     private func checks(_ text: String = "", gigabytes: UInt64 = 16) throws -> ProductionChecks {

@@ -7,8 +7,8 @@ import Testing
 
 @testable import Agent
 @testable import CLI
-@testable import NodeRuntime
-@testable import Tables
+@testable import Config
+@testable import DataTransfer
 @testable import Verification
 
 @Suite struct ReportTests {

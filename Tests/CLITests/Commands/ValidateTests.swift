@@ -3,7 +3,8 @@ import LabSupport
 import Testing
 
 @testable import CLI
-@testable import NodeRuntime
+@testable import Config
+@testable import Platform
 
 /// Configurations as people type and save them.
 @Suite final class ValidateTests {

@@ -4,7 +4,7 @@ import Testing
 
 @testable import Agent
 @testable import CLI
-@testable import NodeRuntime
+@testable import Config
 
 /// What the manual says that can be computed.
 @Suite struct ManualTests {

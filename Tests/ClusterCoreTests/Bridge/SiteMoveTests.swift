@@ -68,7 +68,7 @@ import Testing
     private let term = Term(3)
 
     /// Leads, and its only endpoint is gone.
-    private func lostSite() throws -> (bridge: Bridge, pause: BridgeOrder?) {
+    private func lostSite() throws -> (bridge: Bridge, pause: RoleOrder<BridgeAction>?) {
         var bridge = Bridge()
         _ = bridge.begin()
         _ = bridge.handle(.endpoint(EndpointID(0), reason: ""))

@@ -2,7 +2,7 @@ import ClusterCore
 
 /// What the agents' orders do, at the moment at which they are done.
 extension BridgeWorld {
-    func begin(_ order: BridgeOrder, at index: Int) {
+    func begin(_ order: RoleOrder<BridgeAction>, at index: Int) {
         switch order.action {
         case .clearChannels: if sabotage != .keepsGrant { agents[index].validGrant = nil }
         case .startChannel:
@@ -15,7 +15,7 @@ extension BridgeWorld {
     }
 
     /// A statement that was sent may be carried out although nobody waits for it any more.
-    func superseded(_ order: BridgeOrder, at index: Int) {
+    func superseded(_ order: RoleOrder<BridgeAction>, at index: Int) {
         guard case .startChannel(let id) = order.action, often(500) else { return }
         startChannel(id.index, grant: agents[index].pendingGrant, at: index)
     }

@@ -78,7 +78,7 @@ struct ModelSite {
 struct ModelAgent {
     var isRunning = true
     var bridge = Bridge()
-    var order: BridgeOrder?
+    var order: RoleOrder<BridgeAction>?
     /// What Raft has said and the agent has not heard yet.
     var news: [LeadershipView] = []
     var validGrant: Int?

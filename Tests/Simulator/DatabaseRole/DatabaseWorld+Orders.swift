@@ -33,7 +33,7 @@ extension DatabaseWorld {
         }
     }
 
-    private func begin(_ order: DatabaseOrder, at index: Int) {
+    private func begin(_ order: RoleOrder<DatabaseAction>, at index: Int) {
         simulation.trace?.note(simulation.time, index, "  order \(order.action)")
         if [.kill, .shutDown, .rebuild].contains(order.action) { detach(index) }
         let node = simulation.nodes[index]
@@ -43,20 +43,20 @@ extension DatabaseWorld {
             within: longest * millisecond)
     }
 
-    private func finish(_ order: DatabaseOrder, _ outcome: DatabaseOutcome, at index: Int) {
+    private func finish(_ order: RoleOrder<DatabaseAction>, _ outcome: DatabaseOutcome, at index: Int) {
         simulation.trace?.note(simulation.time, index, "  done \(order.action): \(outcome)")
         later(.finish(order, life: simulation.nodes[index].life, outcome), at: index, within: 3 * millisecond)
     }
 
     /// An order that was superseded, or whose agent died: its statement may have been on its way.
-    func actLate(_ order: DatabaseOrder, process: Int, at index: Int) throws {
+    func actLate(_ order: RoleOrder<DatabaseAction>, process: Int, at index: Int) throws {
         guard agents[index].database.process == process, agents[index].database.isRunning, chance.below(2) == 0 else {
             return
         }
         try statement(order.action, at: index)
     }
 
-    func act(_ order: DatabaseOrder, process: Int, at index: Int) throws {
+    func act(_ order: RoleOrder<DatabaseAction>, process: Int, at index: Int) throws {
         let agent = agents[index]
         guard simulation.nodes[index].raft != nil else { return try actLate(order, process: process, at: index) }
         guard agent.role.isCurrent(order) else { return try actLate(order, process: process, at: index) }

@@ -3,9 +3,9 @@ import ClusterCore
 /// What happens at a node beside its Raft.
 enum SimulatedDatabaseEvent {
     /// The order's statement reaches the server.
-    case act(DatabaseOrder, life: Int, process: Int)
+    case act(RoleOrder<DatabaseAction>, life: Int, process: Int)
     /// Its outcome reaches the database role.
-    case finish(DatabaseOrder, life: Int, DatabaseOutcome)
+    case finish(RoleOrder<DatabaseAction>, life: Int, DatabaseOutcome)
     /// Clients write.
     case clients
     /// The capture reads the binlog.

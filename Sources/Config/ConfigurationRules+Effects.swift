@@ -1,0 +1,100 @@
+import ClusterCore
+import Foundation
+import Platform
+import WANLink
+
+/// Finds settings that are well-formed, but would not have the effect that their author expects.
+extension ConfigurationRules {
+    /// The size of `sockaddr_un.sun_path`, without its terminator.
+    private static let socketPathBytesMax = 107
+
+    /// See ``Configuration/mistakes``.
+    static func mistakes(_ configuration: Configuration) -> [String] {
+        guard configuration.node.role.hasDatabase else { return [] }
+        let (database, endpoints) = (configuration.database, configuration.galera.endpoints)
+        var mistakes = [hostProblem(database.host, "database.host")]
+        mistakes += database.extraHosts.map { hostProblem($0, "database.extra_hosts") }
+        mistakes += endpoints.map { hostProblem($0.host, "galera.endpoint.host") }
+        if database.user.isEmpty { mistakes.append("database.user is empty: name an account") }
+        if !endpoints.isEmpty, configuration.replication.mode == .quorum {
+            mistakes.append(
+                "[[galera.endpoint]] is for a Galera bridge: add mode = \"async\" under [replication], or remove the endpoints"
+            )
+        }
+        if let socket = configuration.socketPath, socket.utf8.count > socketPathBytesMax {
+            mistakes.append(
+                "\(socket) is too long for a socket, which allows \(socketPathBytesMax) bytes: shorten "
+                    + (database.managed ? "node.data_dir" : "database.socket"))
+        }
+        return mistakes.compactMap(\.self)
+    }
+
+    private static func hostProblem(_ host: String, _ key: String) -> String? {
+        if let address = PeerAddress(host) {
+            return
+                "\(key) is \(host.quoted), with a port: write host = \(address.host.quoted) and port = \(address.port)"
+        }
+        let isHost = PeerAddress("[\(host)]:1") != nil && !host.contains(",") && host.count(where: { $0 == ":" }) != 1
+        return isHost ? nil : "\(key) is \(host.quoted): write one host name or IP address, without brackets or spaces"
+    }
+
+    /// One sentence for each setting that differs from its default, and has no effect in this configuration.
+    static func ignoredSettings(_ configuration: Configuration) -> [String] {
+        let rules = ignoredPrefixes(configuration).filter(\.applies)
+        let settings = Setting.all.compactMap { setting -> String? in
+            guard configuration.given.contains(setting.key), setting.read(configuration) != setting.fallback,
+                let rule = rules.first(where: { $0.prefixes.contains(where: setting.key.hasPrefix) })
+            else { return nil }
+            return "\(setting.key) is ignored: \(rule.reason)"
+        }
+        return settings
+            + ServerOptions.overridden(in: configuration.database.serverOptions).map {
+                "\($0.name) in database.server_options is ignored: \($0.reason)"
+            }
+    }
+
+    private typealias Rule = (applies: Bool, prefixes: [String], reason: String)
+
+    private static func ignoredPrefixes(_ configuration: Configuration) -> [Rule] {
+        let managed = ["database.server_options", "database.extra_hosts", "database.log_max_size_mb"]
+        let attached = ["database.fence_command", "database.start_command"]
+        let server =
+            managed + attached + [
+                "database.socket", "database.rebuild", "database.verify_hours", "replication.max_apply_",
+            ]
+        let bridge = ["galera.", "relay.advertise_address", "wal.flush_interval_ms"]
+        guard configuration.use == .node else {
+            let sections = ["node.", "wal.", "cluster.", "tls.", "link.", "relay.", "backup."]
+            let keys = [
+                "database.host", "database.port", "database.pool_size", "proxy.enabled", "proxy.drain_timeout_ms",
+                "api.loopback_", "api.rate_limit_", "api.write_", "api.query_", "api.idempotency_",
+            ]
+            return [(true, sections + keys + server + bridge, "`wolfscale proxy` does not use it")]
+        }
+        let isWitness = !configuration.node.role.hasDatabase
+        let isBridge = configuration.replication.mode == .async
+        let clients = [
+            "proxy.tls_", "proxy.max_connections", "proxy.pool", "proxy.proxy_protocol_", "proxy.failover_wait_ms",
+        ]
+        return [
+            (
+                true, ["proxy.members", "proxy.nearest_window_ms", "proxy.read_weights"],
+                "only `wolfscale proxy` uses it"
+            ),
+            (isWitness, server + bridge + ["backup."], "a witness has no database"),
+            (!isWitness, ["cluster.site_takeover"], "only a witness uses it"),
+            (isBridge, ["backup."], "a Galera bridge makes no backups"),
+            (isBridge, server, "a Galera bridge does not use it"),
+            (!isBridge, bridge, "only a Galera bridge uses it"),
+            (configuration.database.managed, attached, "the agent runs this server itself (database.managed)"),
+            (!configuration.database.managed, managed, "the agent does not run this server (database.managed)"),
+            (
+                configuration.backup.destination == nil,
+                ["backup.schedule", "backup.keep", "backup.log_", "backup.check_days"],
+                "backup.destination is not set"
+            ),
+            (!configuration.proxy.enabled, clients, "proxy.enabled is false"),
+            (!configuration.api.enabled, ["api.tls", "api.rate_limit_"], "api.enabled is false"),
+        ]
+    }
+}

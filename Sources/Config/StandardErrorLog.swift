@@ -1,0 +1,129 @@
+import Foundation
+import Logging
+import Platform
+
+#if canImport(Glibc)
+    import CoreFoundation
+    import Glibc
+#elseif canImport(Darwin)
+    import Darwin
+#endif
+
+/// Log lines on standard error, as text or as one JSON object a line; each line is one `write`, so that lines of
+/// several threads do not mix.
+package struct StandardErrorLog: LogHandler {
+    let label: String
+    let format: Configuration.LogFormat
+    package var logLevel: Logger.Level
+    package var metadata: Logger.Metadata = [:]
+    package var metadataProvider: Logger.MetadataProvider?
+
+    /// Makes this the handler of every logger from now on. Once a process.
+    package static func bootstrap(level: Configuration.LogLevel, format: Configuration.LogFormat) {
+        let level = Logger.Level(rawValue: level.rawValue) ?? .info
+        LoggingSystem.bootstrap { StandardErrorLog(label: $0, format: format, logLevel: level) }
+    }
+
+    package subscript(metadataKey key: String) -> Logger.Metadata.Value? {
+        get { metadata[key] }
+        set { metadata[key] = newValue }
+    }
+
+    package func log(event: LogEvent) {
+        var all = metadata
+        if let provided = metadataProvider?.get() { all.merge(provided) { $1 } }
+        if let explicit = event.metadata { all.merge(explicit) { $1 } }
+        let time = LogTime.text(of: LogTime.now())
+        let line =
+            switch format {
+            case .text: LogLine.text(time: time, level: event.level, message: event.message.description, metadata: all)
+            case .json:
+                LogLine.json(
+                    time: time, level: event.level, label: label, message: event.message.description, metadata: all)
+            }
+        StandardErrorLog.write(line)
+    }
+
+    private static func write(_ line: String) {
+        var bytes = Array(line.utf8)
+        bytes.append(UInt8(ascii: "\n"))
+        bytes.withUnsafeBytes { buffer in
+            var rest = buffer[...]
+            while !rest.isEmpty {
+                let count = fwriteDescriptor(UnsafeRawBufferPointer(rebasing: rest))
+                if count < 0 && errno == EINTR { continue }
+                guard count > 0 else { return }
+                rest = rest.dropFirst(count)
+            }
+        }
+    }
+}
+
+private func fwriteDescriptor(_ bytes: UnsafeRawBufferPointer) -> Int {
+    write(STDERR_FILENO, bytes.baseAddress, bytes.count)
+}
+
+/// How a log line looks.
+enum LogLine {
+    /// `2026-11-23T05:44:51.123Z info  a sentence key=value key="a value"`
+    static func text(time: String, level: Logger.Level, message: String, metadata: Logger.Metadata) -> String {
+        var line = "\(time) \(level.rawValue.padding(toLength: 8, withPad: " ", startingAt: 0)) \(oneLine(message))"
+        for (key, value) in metadata.sorted(by: { $0.key < $1.key }) {
+            let text = oneLine("\(value)")
+            line +=
+                text.contains(where: { $0 == " " || $0 == "\"" || $0 == "=" }) || text.isEmpty
+                ? " \(key)=\"\(text.replacingOccurrences(of: "\"", with: "\\\""))\"" : " \(key)=\(text)"
+        }
+        return line
+    }
+
+    /// `{"time":…,"level":…,"label":…,"message":…,` and the metadata's own keys `}`
+    static func json(
+        time: String, level: Logger.Level, label: String, message: String, metadata: Logger.Metadata
+    ) -> String {
+        var fields = [("time", time), ("level", level.rawValue), ("label", label), ("message", message)]
+            .map { "\($0.0.quoted):\($0.1.quoted)" }
+        for (key, value) in metadata.sorted(by: { $0.key < $1.key }) {
+            let name = ["time", "level", "label", "message"].contains(key) ? "metadata.\(key)" : key
+            fields.append("\(name.quoted):\(json(value))")
+        }
+        return "{" + fields.joined(separator: ",") + "}"
+    }
+
+    private static func json(_ value: Logger.Metadata.Value) -> String {
+        switch value {
+        case .string(let text): text.quoted
+        case .stringConvertible(let value): "\(value)".quoted
+        case .array(let values): "[" + values.map(json).joined(separator: ",") + "]"
+        case .dictionary(let values):
+            "{" + values.sorted { $0.key < $1.key }.map { "\($0.key.quoted):\(json($0.value))" }.joined(separator: ",")
+                + "}"
+        }
+    }
+
+    /// What comes from peers and databases must not begin a line of its own.
+    private static func oneLine(_ text: String) -> String {
+        guard text.unicodeScalars.contains(where: { $0.value < 0x20 || $0.value == 0x7F }) else { return text }
+        return String(
+            String.UnicodeScalarView(text.unicodeScalars.map { $0.value < 0x20 || $0.value == 0x7F ? " " : $0 }))
+    }
+}
+
+/// Wall-clock time in UTC with milliseconds, ISO 8601.
+enum LogTime {
+    static func now() -> Int { Int(Date().timeIntervalSince1970 * 1_000) }
+
+    /// - Parameter milliseconds: since 1970.
+    static func text(of milliseconds: Int) -> String {
+        var seconds = milliseconds / 1_000
+        var parts = tm()
+        gmtime_r(&seconds, &parts)
+        func padded(_ number: some BinaryInteger, _ width: Int) -> String {
+            let digits = String(number)
+            return String(repeating: "0", count: max(0, width - digits.count)) + digits
+        }
+        let day = "\(padded(parts.tm_year + 1900, 4))-\(padded(parts.tm_mon + 1, 2))-\(padded(parts.tm_mday, 2))"
+        let clock = "\(padded(parts.tm_hour, 2)):\(padded(parts.tm_min, 2)):\(padded(parts.tm_sec, 2))"
+        return "\(day)T\(clock).\(padded(milliseconds % 1_000, 3))Z"
+    }
+}

@@ -1,0 +1,91 @@
+import Foundation
+import NIOCore
+import Platform
+
+/// Hands what arrives on a channel to a thread that reads it at its own pace. While that is behind, the channel is not read, so the
+/// sender waits.
+package final class CopyChannelReader: ChannelInboundHandler, ByteSource, @unchecked Sendable {
+    package typealias InboundIn = ByteBuffer
+
+    private let condition = NSCondition()
+    // Under the condition:
+    private var buffer = ByteBuffer()
+    private var isOver = false
+    private var failure: String?
+    private var heldChannel: (any Channel)?
+
+    private static let holdAboveBytes = 4 << 20
+
+    package init() {}
+
+    package func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        var bytes = unwrapInboundIn(data)
+        condition.lock()
+        defer { condition.unlock() }
+        buffer.writeBuffer(&bytes)
+        if buffer.readableBytes > Self.holdAboveBytes, heldChannel == nil {
+            heldChannel = context.channel
+            Self.setReading(context.channel, false)
+        }
+        condition.signal()
+    }
+
+    package func errorCaught(context: ChannelHandlerContext, error: any Error) {
+        end("\(error)")
+        context.close(promise: nil)
+    }
+
+    package func channelInactive(context: ChannelHandlerContext) { end(nil) }
+
+    private func end(_ reason: String?) {
+        condition.lock()
+        defer { condition.unlock() }
+        isOver = true
+        failure = failure ?? reason
+        heldChannel = nil
+        condition.signal()
+    }
+
+    private static func setReading(_ channel: any Channel, _ reads: Bool) {
+        channel.setOption(.autoRead, value: reads).whenFailure { _ in
+            // Only a closed channel refuses, and its end is reported.
+        }
+    }
+
+    package func read(exactly count: Int) throws -> [UInt8] {
+        condition.lock()
+        defer { condition.unlock() }
+        while buffer.readableBytes < count, !isOver {
+            // A message may be longer than what is taken in at once.
+            resume()
+            condition.wait()
+        }
+        if buffer.readableBytes < count, let failure {
+            throw CopyError("the connection to the donor was lost: \(failure)")
+        }
+        let bytes = buffer.readBytes(length: min(count, buffer.readableBytes)) ?? []
+        buffer.discardReadBytes()
+        if buffer.readableBytes < Self.holdAboveBytes / 2 { resume() }
+        return bytes
+    }
+
+    private func resume() {
+        guard let channel = heldChannel else { return }
+        heldChannel = nil
+        Self.setReading(channel, true)
+    }
+}
+
+/// Where bytes come from, for a thread that may wait.
+package protocol ByteSource {
+    /// Exactly `count` bytes; fewer at the end.
+    func read(exactly count: Int) throws -> [UInt8]
+}
+
+extension Descriptor: ByteSource {}
+
+/// Why a copy failed, in a sentence that says what to do.
+package struct CopyError: Error, CustomStringConvertible, Equatable {
+    package var description: String
+    package init(_ description: String) { self.description = description }
+}

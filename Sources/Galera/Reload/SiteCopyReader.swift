@@ -1,0 +1,186 @@
+import ClusterCore
+import DataTransfer
+import Foundation
+import MariaDBClient
+
+/// Reads all that a Galera node holds, as of one transaction, without locks.
+struct SiteCopyReader {
+    private var login: SQLConfiguration
+
+    init(_ login: SQLConfiguration) {
+        self.login = login
+        self.login.connectTimeout = .seconds(5)
+        self.login.initStatements.append(SessionDefaults.statement)
+    }
+
+    private static let attemptsMax = 10
+    /// The rows of these engines belong to other tables or servers. Inserting them would duplicate them there.
+    private static let enginesWithoutRows: Set = ["MRG_MyISAM", "FEDERATED", "SPIDER"]
+
+    private struct Table: Equatable {
+        var schema: String
+        var name: String
+        var isView: Bool
+        var isSequence: Bool
+        var isVersioned: Bool
+        var isReplicated: Bool
+        var hasRows: Bool
+        var bytes: UInt64
+        var changed: String
+
+        var quoted: String { SQLSession.quoted(schema) + "." + SQLSession.quoted(name) }
+
+        static func == (a: Table, b: Table) -> Bool {
+            (a.schema, a.name, a.changed, a.isReplicated) == (b.schema, b.name, b.changed, b.isReplicated)
+        }
+    }
+
+    private struct Definitions: Equatable {
+        var databases: [DatabaseObject]
+        var tables: [Table]
+        var creations: [DatabaseObject]
+        var programs: [DatabaseObject]
+        var events: [DatabaseObject]
+        var accounts: [DatabaseObject]
+        var grantTables: GrantTables
+
+        /// Counters change all the time.
+        private var lastingCreations: [String] {
+            creations.map { $0.statement.replacing(/\ AUTO_INCREMENT=[0-9]+/, with: "") }
+        }
+
+        static func == (a: Self, b: Self) -> Bool {
+            a.databases == b.databases && a.tables == b.tables && a.lastingCreations == b.lastingCreations
+                && a.programs == b.programs && a.events == b.events && a.accounts == b.accounts
+                && a.grantTables == b.grantTables
+        }
+    }
+
+    /// - Parameter send: Takes frame after frame; may wait.
+    func run(_ send: (SiteCopyFrame) throws -> Void) throws {
+        let session = try SQLSession(login)
+        defer { session.close() }
+        try Self.requirePrivileges(session)
+        var notes: [String] = []
+        let (snapshot, position, definitions) = try begin(session, &notes)
+        defer { snapshot.close() }
+        let bytes = definitions.tables.reduce(0) { $0 + $1.bytes }
+        let beginning = SiteCopyBeginning(
+            position: GTIDState(position.gtids), bytes: bytes, grantTables: definitions.grantTables)
+        try send(.beginning(beginning))
+        // Accounts first: what follows names them as its definers.
+        try send(.objects(definitions.accounts.filter { $0.statement.hasPrefix("CREATE") }))
+        try send(.objects(definitions.databases))
+        try send(.objects(definitions.creations))
+        for table in definitions.tables where table.hasRows && !table.isView && !table.isSequence {
+            try TableRows(schema: table.schema, name: table.name, isVersioned: table.isVersioned).read(
+                snapshot, into: table.quoted
+            ) { try send(table.isReplicated ? .rows($0) : .localRows($0)) }
+        }
+        let sequences = try definitions.tables.filter(\.isSequence).map { table throws(SQLError) in
+            let next = try session.query("SELECT next_not_cached_value FROM \(table.quoted)").scalar ?? "1"
+            return DatabaseObject(
+                name: "sequence \(table.schema).\(table.name)", statement: "DO SETVAL(\(table.quoted), \(next), 0)")
+        }
+        try send(.objects(sequences + definitions.programs + definitions.events))
+        try send(.objects(definitions.accounts.filter { !$0.statement.hasPrefix("CREATE") }))
+        try send(.end(notes: notes))
+    }
+
+    /// Without them, the server leaves out triggers and events silently.
+    private static func requirePrivileges(_ session: SQLSession) throws {
+        let grants = try session.query("SHOW GRANTS").rows.compactMap { $0.first ?? nil }
+        guard grants.contains(where: { $0.hasPrefix("GRANT ALL PRIVILEGES ON *.*") }) else {
+            throw CopyError(
+                "the agent's account may not read everything at \(session.configuration.address). Run `wolfscale bridge prepare` at that "
+                    + "site, or GRANT ALL PRIVILEGES ON *.* TO \(SQLSession.quoted(session.configuration.user))@'%' WITH GRANT OPTION"
+            )
+        }
+    }
+
+    // MARK: Definitions
+
+    /// Definitions are not part of a snapshot. So they are read before and after it begins, until they are the same.
+    private func begin(
+        _ session: SQLSession, _ notes: inout [String]
+    ) throws -> (SQLSession, GTIDPosition, Definitions) {
+        var before = try definitions(session, &notes)
+        for _ in 0..<Self.attemptsMax {
+            var login = login
+            login.initStatements += TableRows.settings
+            login.initStatements += [
+                "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ", "START TRANSACTION WITH CONSISTENT SNAPSHOT",
+            ]
+            let snapshot = try SQLSession(login)
+            guard let position = try RowSnapshot.position(of: snapshot, mayRaisePacketLimit: true) else {
+                throw CopyError(
+                    "\(login.address) does not say where its binary log stands; set log_bin and log_slave_updates there"
+                )
+            }
+            let after = try definitions(session, &notes)
+            if after == before { return (snapshot, position, after) }
+            snapshot.close()
+            before = after
+        }
+        throw CopyError("tables are created or altered at the other site all the time; try again when that has ended")
+    }
+
+    private func definitions(_ session: SQLSession, _ notes: inout [String]) throws(SQLError) -> Definitions {
+        var found: [String] = []
+        defer { notes = found }
+        var reader = ObjectReader(source: session, includes: { !ServerOwned.isDatabase($0) }) { name, error in
+            found.append("\(name): \(error.message)")
+        }
+        reader.replacesAccounts = true
+        reader.keepsDatabaseCollations = true
+        let tables = try tables(session)
+        return Definitions(
+            databases: try databases(session), tables: tables,
+            creations: try tables.filter { !$0.isView }.map { table throws(SQLError) in
+                try creation(of: table, session)
+            },
+            programs: try reader.programs(), events: try reader.events().map(Self.disabled),
+            accounts: try reader.accounts().filter { $0.user != login.user },
+            grantTables: try GrantTables(readFrom: session, except: login.user))
+    }
+
+    /// As MariaDB itself marks events that come through replication: they run at the primary site.
+    static func disabled(_ event: DatabaseObject) -> DatabaseObject {
+        var event = event
+        if let place = event.statement.firstRange(of: /PRESERVE ENABLE\b/) {
+            event.statement.replaceSubrange(place, with: "PRESERVE DISABLE ON SLAVE")
+        }
+        return event
+    }
+
+    private func databases(_ session: SQLSession) throws(SQLError) -> [DatabaseObject] {
+        try session.applicationDatabases().map { name throws(SQLError) in
+            let shown = try session.query("SHOW CREATE DATABASE \(SQLSession.quoted(name))").rows.first ?? []
+            return DatabaseObject(name: "database \(name)", statement: (shown.count > 1 ? shown[1] : nil) ?? "")
+        }
+    }
+
+    private func tables(_ session: SQLSession) throws(SQLError) -> [Table] {
+        try session.query(
+            """
+            SELECT TABLE_SCHEMA, TABLE_NAME, TABLE_TYPE, COALESCE(ENGINE, ''), COALESCE(DATA_LENGTH, 0), \
+            COALESCE(CREATE_TIME, '') FROM information_schema.TABLES ORDER BY 1, 2
+            """
+        ).rows.compactMap { row in
+            guard let schema = row[0], let name = row[1], !ServerOwned.isDatabase(schema) else { return nil }
+            return Table(
+                schema: schema, name: name, isView: row[2] == "VIEW", isSequence: row[2] == "SEQUENCE",
+                isVersioned: row[2] == "SYSTEM VERSIONED",
+                isReplicated: row[3] == "InnoDB", hasRows: !Self.enginesWithoutRows.contains(row[3] ?? ""),
+                bytes: row[4].flatMap { UInt64($0) } ?? 0, changed: row[5] ?? "")
+        }
+    }
+
+    private func creation(of table: Table, _ session: SQLSession) throws(SQLError) -> DatabaseObject {
+        DatabaseObject(
+            name: "table \(table.schema).\(table.name)",
+            statement: try CreateTableStatement.read(table.quoted, isSequence: table.isSequence, session),
+            // The defaults of TIMESTAMP columns were read in UTC.
+            settings: ["USE \(SQLSession.quoted(table.schema))", "SET SESSION time_zone = '+00:00'"])
+    }
+}

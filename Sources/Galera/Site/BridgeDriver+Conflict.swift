@@ -1,0 +1,65 @@
+import APIModel
+import ClusterCore
+import MariaDBClient
+import MariaDBWire
+import NIOCore
+import NIOPosix
+import Orphans
+import Probes
+import ReplicatedLog
+import Replication
+
+/// Shows an administrator the row at which the applier stopped. The result holds row data: never log it.
+extension BridgeDriver {
+    /// - Returns: nil when the applier has not stopped at an error.
+    package func conflict() async throws -> BridgeConflict? {
+        var stopped = holder
+        if case .following(.faulted(let id, _)) = bridge.state { stopped = id }
+        guard let endpoint = stopped.map({ site[$0] }) else { return nil }
+        let runner = SQLRunner(login(to: endpoint), deadline: .seconds(25), name: "conflict")
+        defer { runner.close() }
+        let channel = try await runner.query("SHOW ALL SLAVES STATUS").dictionaries.first {
+            $0["Connection_name"] == GaleraSite.channelName
+        }
+        guard let error = channel?["Last_SQL_Error"]?.shortened(to: 2_000), !error.isEmpty else { return nil }
+        let held = try await channelStart(after: observe(endpoint, inSync: false).position)
+        let events = try await threads.runIfActive { [log = cluster.log] in
+            try Self.firstTransaction(after: held, in: log)
+        }
+        guard let events else {
+            return BridgeConflict(node: endpoint.name, error: error, transaction: nil, conflict: nil)
+        }
+        return try await runner.run { [node = endpoint.name] session throws(SQLError) in
+            let transaction = LoggedTransaction(events)
+            var writer = RowChangeWriter(isDryRun: true)
+            try writer.prepare(session)
+            var conflict: OrphanOutcome?
+            for change in transaction.changes where conflict == nil {
+                conflict = try writer.write(change, session).map {
+                    OrphanOutcome(gtid: transaction.name, result: $0.result, reason: $0.reason, change: $0.change)
+                }
+            }
+            let displayed = DisplayedTransaction(transaction, bytesMax: 16 << 10) { name in
+                try? writer.catalog.table(name, session)
+            }
+            return BridgeConflict(node: node, error: error, transaction: displayed, conflict: conflict)
+        }
+    }
+
+    private nonisolated static func firstTransaction(after position: GTIDPosition, in log: Log) throws -> ByteBuffer? {
+        var splitter = TransactionSplitter()
+        var next = try log.start(for: position)
+        while next <= log.last {
+            let batches = try log.read(from: next, bytesMax: 1 << 20)
+            guard let last = batches.last?.last else { break }
+            next = last.next
+            for batch in batches where batch.kind != .noOp && batch.kind != .membership {
+                for entry in try batch.entries() {
+                    guard let gtid = entry.gtid, !position.covers(gtid) else { continue }
+                    if let events = try splitter.append(entry.body).first { return events }
+                }
+            }
+        }
+        return nil
+    }
+}

@@ -1,0 +1,66 @@
+import ClusterCore
+import Foundation
+import Logging
+import MariaDBWire
+import NIOPosix
+import Orphans
+import Platform
+import Probes
+import Replication
+
+/// Finds transactions that an account which ignores `read_only` wrote at the standby site.
+extension BridgeDriver {
+    /// Accepts maintenance such as `ANALYZE TABLE`, which changes no data. Anything else becomes the ``strayWrite``.
+    ///
+    /// - Parameters:
+    ///   - own: the last transaction of this cluster's own domain that the best node holds.
+    ///   - logged: the end of the committed log.
+    func checkForStrayWrites(_ own: GTID?, logged: GTIDPosition) {
+        guard case .following(.running) = bridge.state, let own, !logged.covers(own),
+            !cluster.membership.galeraKnown.position.covers(own)
+        else { return strayWrite = nil }
+        if strayWrite != nil { return strayWrite = own }
+        guard strayCheck == nil else { return }
+        strayCheck = Task {
+            defer { strayCheck = nil }
+            do {
+                if try await acceptMaintenance(in: own.domain) { return }
+            } catch { logger.warning("cannot check what was written at this site", metadata: ["error": "\(error)"]) }
+            guard case .following(.running) = bridge.state else { return }
+            strayWrite = own
+            delegate?.bridgeRecorded(
+                "stray", "transaction \(own) was written at this site, but only the other site takes writes")
+        }
+    }
+
+    /// - Returns: false if one of the site's own transactions may have changed data.
+    private func acceptMaintenance(in domain: UInt32) async throws -> Bool {
+        guard let endpoint = site.chosen else { throw ControlError.wrongState("no node of this site is usable") }
+        let seen = try await observe(endpoint, inSync: true)
+        var start = GTIDPosition(seen.binlogState.position.gtids.filter { $0.domain != domain })
+        if let known = try await position(through: cluster.committed)[domain] { start.advance(to: known) }
+        guard need(after: start).missing(whenLogsBeginAfter: seen.binlogStart) == nil else { return false }
+        let draft = OrphanFolder(directory: "\(settings.orphanDirectory)/.draft-\(UUID().uuidString)")
+        defer { try? FileManager.default.removeItem(atPath: draft.directory) }
+        try await read(endpoint, seen, after: start, to: draft)
+        let changesData = try await threads.runIfActive {
+            let reader = OrphanFileReader(draft.binlogs, shared: GTIDState())
+            while let events = try reader.next() {
+                let transaction = LoggedTransaction(events)
+                if let gtid = transaction.gtid, gtid.domain != domain { continue }
+                if transaction.obstacle != nil || !transaction.changes.isEmpty { return true }
+            }
+            return false
+        }
+        guard !changesData, case .following(.running) = bridge.state else { return false }
+        do {
+            try await delegate?.accept(through: seen.binlogState)
+            logger.notice("this site has logged maintenance such as ANALYZE TABLE or FLUSH; no row has changed")
+        } catch {
+            // The link may be down. A later poll repeats the check.
+            logger.debug("cannot record maintenance at the primary site", metadata: ["error": "\(error)"])
+            try await Task.sleep(for: .seconds(10))
+        }
+        return true
+    }
+}

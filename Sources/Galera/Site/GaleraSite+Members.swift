@@ -1,0 +1,114 @@
+import ClusterCore
+import Logging
+import Platform
+import Probes
+import WANLink
+
+/// What an agent has learned about its site, and keeps across restarts.
+package struct SiteMemory: Codable, Sendable, Equatable {
+    /// `host:port` of the nodes that were discovered.
+    var discovered: Set<String> = []
+    /// `host:port` of the nodes that last started without `read_only`.
+    var startedWritable: Set<String> = []
+    /// How far the GTID domains of other sources were when the agent first saw the site, or when it was last loaded.
+    var foreignBaseline: GTIDState?
+    /// True from a lasting stop of the applier until the site replicates again. What it writes meanwhile is a correction.
+    var isApplierStopped: Bool?
+    /// `host:port` of the nodes whose binary log turned itself off.
+    var quarantined: Set<String>?
+
+    package init() {}
+}
+
+/// Which nodes belong to the site. Galera's membership decides; the configured endpoints are where discovery starts.
+extension GaleraSite {
+    /// A discovered node that has left the cluster is still polled for this long, since it may only be restarting.
+    private static let absenceMax = Duration.seconds(600)
+
+    /// The newest membership that a node of this site's primary component reports.
+    private var listing: (informant: SiteEndpoint, members: [GaleraMember])? {
+        let informants = endpoints.filter { $0.isReachable && $0.observation?.isPrimaryComponent == true }
+        let own = informants.filter { $0.tracker.assessment.verdict != .mismatched }
+        return (own.isEmpty ? informants : own).filter { $0.observation?.members != nil }
+            .max { $0.observation?.confID ?? 0 < $1.observation?.confID ?? 0 }
+            .map { ($0, $0.observation?.members ?? []) }
+    }
+
+    /// A sentence for each member of the cluster that the agent cannot fence.
+    package var unreachableMembers: [String] {
+        guard let (informant, members) = listing else { return [] }
+        let reached = Set(endpoints.filter(\.isReachable).compactMap { $0.observation?.nodeID })
+        return members.filter { !$0.isArbitrator && !reached.contains($0.id) }.map { member in
+            let address = member.sqlAddress(listedBy: informant.address)
+            let endpoint = polled.first { $0.observation?.nodeID == member.id || $0.address == address }
+            return member.unreachableText(failure: endpoint?.tracker.assessment.reason)
+        }
+    }
+
+    /// Whether a node is known not to be in the primary component.
+    package func isOutside(_ endpoint: SiteEndpoint) -> Bool {
+        guard let (informant, members) = listing else { return endpoint.observation?.isPrimaryComponent == false }
+        return informant !== endpoint && isOutside(endpoint, members)
+    }
+
+    /// A node gets a new id when it restarts, so an endpoint is outside only if no unaccounted member could be that node.
+    func isOutside(_ endpoint: SiteEndpoint, _ members: [GaleraMember]) -> Bool {
+        if let nodeID = endpoint.observation?.nodeID, !nodeID.isEmpty { return !members.contains { $0.id == nodeID } }
+        let others = endpoints.filter { $0 !== endpoint && $0.isReachable }.compactMap { $0.observation?.nodeID }
+        return members.allSatisfy { $0.isArbitrator || others.contains($0.id) }
+    }
+
+    /// Starts to poll new members, and stops polling discovered nodes that are gone. Called after each probe.
+    func updateMembers() {
+        guard let (informant, members) = listing, endpoints.allSatisfy({ $0.probedAt > .zero }) else { return }
+        for member in members where !polled.contains(where: { $0.mayBe(member) }) {
+            guard let address = member.sqlAddress(listedBy: informant.address),
+                !polled.contains(where: { $0.address == address })
+            else { continue }
+            add(address, as: .candidate)
+        }
+        let addresses = members.compactMap { $0.sqlAddress(listedBy: informant.address) }
+        for endpoint in polled where endpoint.origin != .configured {
+            let isMember = members.contains { $0.id == endpoint.observation?.nodeID }
+            if isMember || addresses.contains(endpoint.address) { endpoint.listedAt = SystemClock().now }
+            let absence = SystemClock().now.duration(since: endpoint.listedAt)
+            if isDuplicate(endpoint) || absence > (endpoint.origin == .candidate ? .seconds(5) : Self.absenceMax) {
+                remove(endpoint)
+            } else if endpoint.origin == .candidate, isMember {
+                adopt(endpoint)
+            }
+        }
+    }
+
+    /// Whether an earlier endpoint leads to the same node, as a host name and its IP address do.
+    private func isDuplicate(_ endpoint: SiteEndpoint) -> Bool {
+        guard let nodeID = endpoint.observation?.nodeID, !nodeID.isEmpty else { return false }
+        return endpoints.contains { $0.id < endpoint.id && $0.isReachable && $0.observation?.nodeID == nodeID }
+    }
+
+    private func adopt(_ endpoint: SiteEndpoint) {
+        endpoint.origin = .discovered
+        memory.discovered.insert(endpoint.name)
+        logger.notice("the Galera node \(endpoint.name) has joined the cluster; the agent manages it from now on")
+        delegate?.siteRecorded("\(endpoint.name) has joined the cluster")
+    }
+
+    private func remove(_ endpoint: SiteEndpoint) {
+        if endpoint.origin == .discovered { delegate?.siteRecorded("\(endpoint.name) is no longer polled") }
+        endpoint.origin = .removed
+        endpoint.close()
+        memory.discovered.remove(endpoint.name)
+        memory.startedWritable.remove(endpoint.name)
+    }
+}
+
+extension SiteEndpoint {
+    /// Whether this endpoint stands for the member. A node that restarts is listed with a new id before it answers, but with the
+    /// same name and address.
+    fileprivate func mayBe(_ member: GaleraMember) -> Bool {
+        guard let seen = observation else { return false }
+        if seen.nodeID == member.id { return true }
+        let address = seen.members?.first { $0.id == seen.nodeID }?.address
+        return !isReachable && seen.nodeName == member.name && address == member.address
+    }
+}

@@ -1,0 +1,85 @@
+import Config
+import MariaDBClient
+import Probes
+import WANLink
+
+extension GaleraMember {
+    /// Where the agent can log in to this member; nil if the cluster does not say.
+    ///
+    /// - Parameter informant: The node that listed it.
+    func sqlAddress(listedBy informant: PeerAddress) -> PeerAddress? {
+        guard address != "AUTO", !isArbitrator,
+            var found = PeerAddress(address) ?? PeerAddress(address + ":0"), !found.isWildcard
+        else { return nil }
+        // Some releases report no port, or port 0.
+        if found.port == 0 { found.port = informant.port }
+        // Another host's loopback address would lead to a server on this one.
+        return found.isLoopback && !informant.isLoopback ? nil : found
+    }
+
+    /// Why the agent cannot fence this member, and what to do.
+    ///
+    /// - Parameter failure: Why the login failed; nil if no address is known.
+    func unreachableText(failure: String?) -> String {
+        guard let failure else {
+            return "the Galera node \(name) is in the cluster but reports no usable address (\(address)), so the agent "
+                + "cannot fence it; set its wsrep_node_incoming_address, or list it in [[galera.endpoint]]"
+        }
+        return "the Galera node \(name) (\(address)) is in the cluster, but the agent cannot fence it: \(failure)"
+    }
+}
+
+/// A session with every node of a Galera cluster, found from a few known addresses. Blocks.
+struct NodeSurvey {
+    struct Node {
+        var address: PeerAddress
+        var login: SQLConfiguration
+        var session: SQLSession
+        /// `wsrep_gcomm_uuid`; empty on a server without Galera.
+        var id: String
+        var name: String { address.description }
+    }
+
+    private(set) var nodes: [Node] = []
+    /// The known addresses at which no login succeeded.
+    private(set) var failures: [(address: PeerAddress, error: SQLError)] = []
+    /// A sentence for each member of the cluster that is not among ``nodes``.
+    private(set) var unreachableMembers: [String] = []
+    /// Including arbitrators.
+    private(set) var memberCount = 0
+
+    init(from known: [PeerAddress], login: SQLLogin, initStatements: [String] = []) {
+        for address in known {
+            do { try connect(address, login, initStatements) } catch { failures.append((address, error)) }
+        }
+        let listings = nodes.lazy.compactMap { node in (try? GaleraProbe.members(node.session)).map { (node, $0) } }
+        guard let (informant, members) = listings.first else { return }
+        memberCount = members.count
+        for member in members where !member.isArbitrator && !nodes.contains(where: { $0.id == member.id }) {
+            guard let address = member.sqlAddress(listedBy: informant.address) else {
+                unreachableMembers.append(member.unreachableText(failure: nil))
+                continue
+            }
+            do {
+                try connect(address, login, initStatements, expecting: member.id)
+            } catch { unreachableMembers.append(member.unreachableText(failure: "\(error)")) }
+        }
+    }
+
+    func close() { for node in nodes { node.session.close() } }
+
+    private mutating func connect(
+        _ address: PeerAddress, _ login: SQLLogin, _ initStatements: [String], expecting expected: String? = nil
+    ) throws(SQLError) {
+        let login = login.configuration(host: address.host, port: address.port, initStatements: initStatements)
+        let session = try SQLSession(login)
+        let id = try session.query("SHOW GLOBAL STATUS LIKE 'wsrep_gcomm_uuid'").rows.first?[1] ?? ""
+        guard expected == nil || id == expected else {
+            session.close()
+            throw SQLError(kind: .client, message: "another server answers at that address")
+        }
+        // Two addresses may lead to one node.
+        if !id.isEmpty, nodes.contains(where: { $0.id == id }) { return session.close() }
+        nodes.append(Node(address: address, login: login, session: session, id: id))
+    }
+}

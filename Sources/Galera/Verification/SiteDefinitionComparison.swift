@@ -1,0 +1,110 @@
+import DataTransfer
+import Replication
+import Verification
+
+/// One pass over the definitions and accounts of two sites. Only those whose checksums differ cross the link.
+struct SiteDefinitionComparison: Sendable {
+    let primary: SiteDefinitions
+    /// Sends a request to the standby site.
+    let askStandby: @Sendable (SiteRequest) async throws -> [TableCheck]
+
+    struct Findings: Sendable {
+        var differences: [ServerDefinitions.Difference] = []
+        /// Accounts that only one site has, because a reload kept them there.
+        var kept: [ServerDefinitions.Difference] = []
+    }
+
+    private static let tablesPerRange = 500
+    /// An answer must fit into a frame.
+    private static let definitionsPerAnswer = 700
+
+    /// - Parameter only: Nil for everything.
+    func run(only: TableRange.Name?) async throws -> Findings {
+        // Also for one table: it is the first request that an earlier release refuses.
+        let agents = try await both(.agentUser)
+        var scopes: [DefinitionScope] = []
+        var ranges = [TableRange(only: only)]
+        if only == nil {
+            scopes = [.accounts(except: (agents.primary + agents.standby).map(\.item)), .routines, .databases]
+            ranges = try await primary.tableRanges(size: Self.tablesPerRange)
+        }
+        var listed = Listed()
+        for scope in scopes + ranges.map({ .tables($0) }) { try await list(scope, into: &listed) }
+        // Reading a sequence fails at a site that lacks it.
+        let differing = DifferingTables(names: Set(listed.differences.map(\.object)))
+        for range in ranges {
+            let names = try await primary.sequences(in: range).filter { differing.allows($0.table, in: $0.schema) }
+            if !names.isEmpty { try await list(.sequences(names), into: &listed) }
+        }
+        let kept = try await both(.keptAccounts)
+        return Self.classify(
+            listed.differences, keptAtPrimary: Set(kept.primary.map(\.item)),
+            keptAtStandby: Set(kept.standby.map(\.item)))
+    }
+
+    /// Drops what each server has for itself, and separates the accounts that a reload has kept.
+    static func classify(
+        _ differences: [ServerDefinitions.Difference], keptAtPrimary: Set<String>, keptAtStandby: Set<String>
+    ) -> Findings {
+        var findings = Findings()
+        for one in differences where !isServerOwned(one) {
+            let isKept =
+                one.leader == nil && keptAtStandby.contains(one.name)
+                || one.member == nil && keptAtPrimary.contains(one.name)
+            if isKept { findings.kept.append(one) } else { findings.differences.append(one) }
+        }
+        return findings
+    }
+
+    /// A copy leaves these out, so the sites may have them differently.
+    private static func isServerOwned(_ difference: ServerDefinitions.Difference) -> Bool {
+        let object = difference.object
+        let name = object.drop { $0 != " " }.dropFirst()
+        if object.hasPrefix("database ") { return ServerOwned.isDatabase(String(name)) }
+        guard object.hasPrefix("account "), let at = name.lastIndex(of: "@") else {
+            return ServerOwned.isDatabase(String(difference.schema))
+        }
+        return ServerOwned.isLocalAccount(user: String(name[..<at]), host: String(name[at...].dropFirst()))
+    }
+
+    /// The definitions of all buckets that differ.
+    private struct Listed {
+        var primary: [TableCheck] = []
+        var standby: [TableCheck] = []
+
+        var differences: [ServerDefinitions.Difference] {
+            ServerDefinitions(primary).differences(at: ServerDefinitions(standby))
+        }
+    }
+
+    private func list(_ scope: DefinitionScope, into listed: inout Listed) async throws {
+        try Task.checkCancellation()
+        let sums = try await both(.definitionSums(scope))
+        for buckets in Self.batches(of: Set(sums.primary).symmetricDifference(sums.standby)) {
+            let found = try await both(.definitions(scope, buckets: buckets))
+            listed.primary += found.primary
+            listed.standby += found.standby
+        }
+    }
+
+    /// Groups the buckets of these checksums so that each group's definitions fit into one answer.
+    static func batches(of sums: Set<TableCheck>) -> [[Int]] {
+        let sizes = Dictionary(sums.map { (Int($0.item) ?? 0, Int($0.rows) ?? 0) }, uniquingKeysWith: max)
+        var batches: [[Int]] = []
+        var room = 0
+        for (bucket, size) in sizes.sorted(by: { $0.key < $1.key }) {
+            if batches.isEmpty || size > room {
+                batches.append([])
+                room = definitionsPerAnswer
+            }
+            batches[batches.count - 1].append(bucket)
+            room -= size
+        }
+        return batches
+    }
+
+    private func both(_ request: SiteRequest) async throws -> (primary: [TableCheck], standby: [TableCheck]) {
+        async let standby = askStandby(request)
+        return (try await primary.answer(request), try await standby)
+    }
+}

@@ -1,0 +1,192 @@
+import APIModel
+import ClusterCore
+import Config
+import Foundation
+import Orphans
+import Probes
+import Reconciler
+import ReplicatedLog
+import Replication
+import Verification
+
+/// Says of this node's database why it does not do its job, what the agent is doing about it, and what a person can do.
+extension MariaDBBackend {
+    package var state: ServingState {
+        guard driver.state == .replica else { return driver.state }
+        return stall != nil ? .stalled : earlyStart.isCatchingUp ? .recovering : .replica
+    }
+    package var lagSeconds: Double? { cluster.committed <= appliedLSN ? 0 : driver.monitor?.channel?.lagSeconds }
+    package var details: BackendDetails {
+        var details = BackendDetails()
+        details.isGuaranteeBroken = guaranteeBroken != nil
+        details.lockedSeconds = driver.monitor?.lockedSeconds ?? 0
+        details.refusesClients = driver.monitor?.observation?.refusesClients == true
+        return details
+    }
+
+    package var orphans: OrphanExport? { driver.orphans }
+    package var comparison: (any RowComparison)? { verification }
+
+    package var status: NodeStatus.Database {
+        .init(
+            mode: configuration.database.managed ? "managed" : "attached", state: state.rawValue,
+            endpoint: "\(configuration.database.host):\(configuration.database.port)",
+            gtid: driver.monitor?.observation?.position.description, writable: isPrimary)
+    }
+
+    package var health: Health {
+        // A load balancer must not take the only writable host away for being busy.
+        if let problem = fault { return .failing(reason: problem.reason) }
+        return !isPrimary && cluster.isLeader ? .failing(reason: "being promoted") : .ok
+    }
+
+    package var warnings: [String] {
+        var warnings = [guaranteeBroken].compactMap { $0 }
+        if driver.repairableDamage == nil {
+            warnings += driver.damages.all.map {
+                "\($0.object) is damaged, and no member that answers is known to have it intact: \($0.reason). Restore it from a backup, or drop it"
+            }
+        }
+        warnings += driver.keptDatabases.map {
+            "\($0) is this member's former database. It may hold writes of clients that bypassed the proxy while its binary log was "
+                + "off. Compare it with the cluster, then delete it; see /usr/share/doc/wolfscale/docs/recover.md"
+        }
+        if let tables = driver.monitor?.foreignTables, !tables.isEmpty {
+            warnings.append(
+                "tables outside InnoDB are not held back until the quorum: "
+                    + tables.prefix(10).map(\.description).joined(separator: ", ")
+                    + ". After a crash, their rows may differ between hosts. To change that: ALTER TABLE … ENGINE = InnoDB"
+            )
+        }
+        return warnings
+    }
+
+    /// Backups hold such a lock for a moment.
+    private static let lockSecondsMax = 10
+
+    package var problem: MemberProblem? {
+        if let fault { return fault }
+        guard driver.monitor?.observation?.refusesClients == true else { return nil }
+        return MemberProblem(
+            reason: "the database has reached max_connections, so new clients get error 1040",
+            advice: "make the applications' pools smaller, or raise max_connections in database.server_options",
+            refusesClients: true)
+    }
+
+    private var fault: MemberProblem? {
+        if let stall { return MemberProblem(stall: stall, leads: cluster.isLeader) }
+        if let requested = rebuild.requested, state != .rebuilding {
+            return rebuildable(requested.reason ?? "an administrator asked for a new copy of the database")
+        }
+        if cluster.isLeftBehind, state != .rebuilding {
+            return rebuildable("the log no longer reaches back to what this node has")
+        }
+        switch driver.role.state {
+        case .primary, .replica:
+            guard driver.stoppedAt == nil else {
+                return rebuildable("the database has stopped applying the log: \(driver.damage ?? "")")
+            }
+            if let damage = driver.repairableDamage {
+                let reason = "\(damage.object) is damaged: \(damage.reason)"
+                return isPrimary
+                    ? MemberProblem(reason: reason, action: "handing leadership on, to get a copy")
+                    : rebuildable(reason)
+            }
+            guard let deviation = driver.deviation else {
+                if let seconds = driver.monitor?.lockedSeconds, seconds >= Self.lockSecondsMax {
+                    return MemberProblem(
+                        reason:
+                            "writes wait for a lock on the whole server, from FLUSH TABLES WITH READ LOCK or a backup",
+                        advice: "find that session by SHOW PROCESSLIST there, and KILL it")
+                }
+                if earlyStart.isCatchingUp {
+                    return MemberProblem(
+                        reason: "the database lacks what was written while this node was away",
+                        action: "fetching and applying it")
+                }
+                if driver.monitor?.isBlockedForLong == true {
+                    let limit = configuration.replication.maxApplyBlockSeconds
+                    return MemberProblem(
+                        reason: "a client's lock keeps the database from applying the log, so reads go to the leader",
+                        action: limit > 0 && !cluster.isPaused ? "disconnecting that client after \(limit) s" : nil,
+                        advice: "find the session by SHOW PROCESSLIST there, and end its transaction")
+                }
+                guard driver.standsStill else { return nil }
+                return MemberProblem(
+                    reason: "the database has applied nothing for over a minute, although the log has more",
+                    action: "waiting for the transaction under way",
+                    advice:
+                        "look for a lock or a long statement by SHOW PROCESSLIST there; if nothing holds it up, run "
+                        + "`wolfscale rebuild \(identity.nodeID)`")
+            }
+            return cluster.isPaused
+                ? MemberProblem(
+                    reason: deviation, action: "waiting, because repairs are paused until \(cluster.pause.until)",
+                    advice: "run `wolfscale resume`")
+                : MemberProblem(reason: deviation, action: "putting it right")
+        case .rebuilding(let reason):
+            return MemberProblem(
+                reason: "the database is being replaced by a copy, because \(reason)",
+                action: rebuild.progress?.description)
+        case .down(let reason):
+            if driver.damage != nil { return rebuildable("the database does not start: \(reason)") }
+            return MemberProblem(
+                reason: "the database does not start: \(reason)", action: "starting it again every second",
+                advice:
+                    "correct what \(configuration.node.dataDirectory)/mariadbd.err names; if the database's own files are the cause, "
+                    + "run `wolfscale rebuild \(identity.nodeID)`")
+        case .restarting(let reason):
+            return MemberProblem(reason: "the database is being restarted: \(reason)", action: "stopping it in order")
+        case .fencing(let reason):
+            return MemberProblem(reason: "the database was killed: \(reason)", action: "starting it again")
+        case .diverged(let reason):
+            if let failure = driver.exportFailures?.reason {
+                return MemberProblem(
+                    reason: "the database has diverged, and its own transactions cannot be exported: \(failure)",
+                    action: "trying again every few minutes",
+                    advice: "correct that; or save its binary logs, and run `wolfscale rebuild \(identity.nodeID)`")
+            }
+            guard driver.hasExported else {
+                return MemberProblem(
+                    reason: "the database has diverged: \(reason)",
+                    action: "exporting the transactions that only it has")
+            }
+            let place = driver.orphans.map { "; they are saved in `\($0.directory)/orphans.sql`" } ?? ""
+            return rebuildable("the database has diverged: \(reason)\(place)")
+        case .needsProvision(let reason): return rebuildable(reason)
+        case .recovering:
+            if let deviation = driver.deviation { return MemberProblem(reason: deviation, action: "putting it right") }
+            guard driver.stoppedAt == nil else {
+                return rebuildable("the database has stopped applying the log: \(driver.damage ?? "")")
+            }
+            if let failure = driver.followFailure {
+                return MemberProblem(
+                    reason: "the database cannot follow the log: \(failure)", action: "trying again every second")
+            }
+            return MemberProblem(
+                reason: cluster.leader == nil
+                    ? "the database waits for a leader" : "the database is being compared with the log")
+        case .starting:
+            return MemberProblem(
+                reason: MemberCondition.starting,
+                advice: "follow it in \(configuration.node.dataDirectory)/mariadbd.err; after a crash, it can take long"
+            )
+        case .adopted, .promoting, .draining, .stopped:
+            return MemberProblem(reason: "the database is \(driver.role.state.name)")
+        }
+    }
+
+    private func rebuildable(_ reason: String) -> MemberProblem {
+        if let advice = rebuild.adviceOnDoubt {
+            return MemberProblem(
+                reason: reason, action: "waiting, because no member has a database that is known to be complete",
+                advice: advice)
+        }
+        let command = "run `wolfscale rebuild \(identity.nodeID)`"
+        guard let obstacle = rebuild.obstacle else {
+            return MemberProblem(reason: reason, action: "replacing the database by a copy")
+        }
+        return MemberProblem(
+            reason: reason, action: "waiting to replace the database by a copy: \(obstacle)", advice: command)
+    }
+}

@@ -1,0 +1,203 @@
+import CLinux
+import ClusterCore
+import DataTransfer
+import Dispatch
+import Foundation
+import Glibc
+import Platform
+import Probes
+import Synchronization
+
+/// Unpacks a copy that another member sends, and makes a data directory of it.
+package struct CopyReceiver: Sendable {
+    /// Where the copy is made. Whatever is there is removed first.
+    var directory: String
+    /// The programs `mariadb-backup` and `mbstream`.
+    var backupProgram: String
+    var unpackProgram: String
+    /// For the messages of both.
+    var log: String
+    /// Whether a copy with a table that has lost its data is refused. A backup is better than nothing.
+    package var needsAllData = true
+
+    /// In the directory of a copy that is whole: its ``Mark``.
+    private static let markName = "wolfscale-copy"
+    /// If gigabytes went to the disk at once, the log, which may be on the same disk, would wait for them.
+    private static let unsyncedBytesMax: UInt64 = 8 << 20
+
+    package init(directory: String, backupProgram: String, unpackProgram: String, log: String) {
+        self.directory = directory
+        self.backupProgram = backupProgram
+        self.unpackProgram = unpackProgram
+        self.log = log
+    }
+
+    /// Waits until the donor begins, and says what it has. Nothing has changed here when this throws.
+    package func begin(from source: any ByteSource) throws -> CopyBeginning {
+        switch try CopyReader(source).next() {
+        case .begin(let beginning)?: return beginning
+        case .failed(let reason)?: throw CopyError("the donor cannot give a copy: \(reason)")
+        case nil, .request?, .data?, .end?: throw CopyError("the donor ended the connection before the copy began")
+        }
+    }
+
+    /// Takes in the copy that has begun. Waits for minutes or hours.
+    ///
+    /// - Parameters:
+    ///   - progress: is told how many bytes of data are unpacked.
+    ///   - received: is called once all of them are. What follows is local work.
+    package func receive(
+        from source: any ByteSource, progress: (UInt64) -> Void, received: () -> Void = {}
+    ) throws {
+        try DurableFile.remove(directory)
+        try DurableFile.makeDirectory(directory)
+        unlink(log)
+        let end = try unpack(CopyReader(source), progress)
+        received()
+        // The tool has written down the page size, and the plugin with the keys.
+        let own = directory + "/backup-my.cnf"
+        let defaults = FileManager.default.fileExists(atPath: own) ? "--defaults-file=" + own : "--no-defaults"
+        try run([backupProgram, defaults, "--prepare", "--use-memory=128M", "--target-dir=" + directory])
+        if needsAllData, let known = end.withoutData,
+            let table = TableFiles(in: directory).withoutData.subtracting(known).min()
+        {
+            throw CopyError("the copy lacks the data of the table \(table); it is made again")
+        }
+        if let tables = end.tables.flatMap({ ServerVersion($0) }) { try UpgradeMark.write(tables, in: directory) }
+        let logged = end.binlogPosition.flatMap { GTIDPosition($0) } ?? GTIDPosition()
+        try Self.mark(directory, as: end.wasPrimary ? .position(try recordedPosition()) : .inTable(atLeast: logged))
+    }
+
+    private func unpack(_ reader: CopyReader, _ progress: (UInt64) -> Void) throws -> CopyEnd {
+        let (output, input) = try Descriptor.pipe()
+        let child: pid_t
+        do {
+            defer { output.close() }
+            child = try ChildProcess.spawn([unpackProgram, "-x", "-C", directory], log: log, input: output)
+        } catch {
+            input.close()
+            throw error
+        }
+        let end: CopyEnd
+        do {
+            end = try pass(reader, to: input, progress)
+        } catch {
+            kill(child, SIGKILL)
+            input.close()
+            _ = ChildProcess.wait(for: child)
+            throw error
+        }
+        input.close()
+        guard ChildProcess.wait(for: child) == 0 else {
+            throw CopyError("the copy could not be unpacked: \(CopyDonor.lastError(log))")
+        }
+        return end
+    }
+
+    private func pass(_ reader: CopyReader, to input: Descriptor, _ progress: (UInt64) -> Void) throws -> CopyEnd {
+        let disk = BackgroundSync { try DurableFile.syncFileSystem(of: directory) }
+        var bytes: UInt64 = 0
+        var synced: UInt64 = 0
+        while true {
+            switch try reader.next() {
+            case .data(let piece)?:
+                do throws(Descriptor.Failure) { try input.write(piece) } catch {
+                    throw CopyError("the copy could not be unpacked: \(CopyDonor.lastError(log))")
+                }
+                bytes += UInt64(piece.count)
+                progress(bytes)
+                if bytes - synced > Self.unsyncedBytesMax {
+                    try disk.begin()
+                    synced = bytes
+                }
+            case .end(let end)?:
+                try disk.finish()
+                return end
+            case .failed(let reason)?: throw CopyError("the donor could not finish the copy: \(reason)")
+            case nil: throw CopyError("the connection to the donor ended in the middle of the copy")
+            case .request?, .begin?: throw CopyError("the donor sent a message where none may come")
+            }
+        }
+    }
+
+    private func run(_ arguments: [String]) throws {
+        let child = try ChildProcess.spawn(arguments, log: log)
+        guard ChildProcess.wait(for: child) == 0 else {
+            throw CopyError("the copy could not be prepared: \(CopyDonor.lastError(log))")
+        }
+    }
+
+    // MARK: The position
+
+    /// Where a leader stood when its copy ended. MariaDB 11.1 and later name the file differently.
+    private func recordedPosition() throws -> GTIDPosition {
+        for name in ["mariadb_backup_binlog_info", "xtrabackup_binlog_info"] {
+            guard let data = FileManager.default.contents(atPath: "\(directory)/\(name)") else { continue }
+            // File, offset, GTIDs; in a position of several domains the GTIDs may be on several lines.
+            let fields = String(decoding: data, as: UTF8.self).split(whereSeparator: { $0.isWhitespace })
+            if let position = GTIDPosition(fields.dropFirst(2).joined()), !position.isEmpty { return position }
+        }
+        throw CopyError("the copy does not say at which transaction it ends")
+    }
+
+    /// The last step: with the mark, and everything before it on the disk, the copy is whole. The server that starts on it takes the
+    /// position over.
+    package static func mark(_ directory: String, as mark: Mark) throws {
+        try DurableFile.syncFileSystem(of: directory)
+        try DurableFile.write(mark.text, to: "\(directory)/\(markName)")
+    }
+
+    /// Whether the directory holds a copy on which no server has run yet.
+    package static func isUnused(_ directory: String) -> Bool { mark(in: directory) != nil }
+
+    /// What a data directory that was copied says of its position.
+    package enum Mark: Equatable, Sendable {
+        case position(GTIDPosition)
+        /// The copy's `gtid_slave_pos`, or this position where it is later.
+        case inTable(atLeast: GTIDPosition)
+
+        fileprivate var text: String {
+            switch self {
+            case .position(let position): position.description
+            case .inTable(let least): ">=\(least)"
+            }
+        }
+    }
+
+    /// Nil in a directory that is no new copy.
+    static func mark(in directory: String) -> Mark? {
+        guard let data = FileManager.default.contents(atPath: "\(directory)/\(markName)") else { return nil }
+        let text = String(decoding: data, as: UTF8.self)
+        guard text.isEmpty || text.hasPrefix(">=") else { return GTIDPosition(text).map { .position($0) } }
+        return .inTable(atLeast: GTIDPosition(String(text.dropFirst(2))) ?? GTIDPosition())
+    }
+
+    /// The server has taken the position over.
+    package static func removeMark(in directory: String) throws { try DurableFile.remove("\(directory)/\(markName)") }
+}
+
+/// Writes to the disk what has come in, while more comes in. Never twice at once, so that not much is under way.
+private final class BackgroundSync {
+    private final class Outcome: Sendable { let failure = Mutex<(any Error)?>(nil) }
+
+    private let sync: @Sendable () throws -> Void
+    private let outcome = Outcome()
+    private var last: DispatchWorkItem?
+
+    init(_ sync: @escaping @Sendable () throws -> Void) { self.sync = sync }
+
+    /// Waits for the one before.
+    func begin() throws {
+        try finish()
+        let work = DispatchWorkItem { [sync, outcome] in
+            do { try sync() } catch { outcome.failure.withLock { $0 = error } }
+        }
+        last = work
+        DispatchQueue.global().async(execute: work)
+    }
+
+    func finish() throws {
+        last?.wait()
+        if let failure = outcome.failure.withLock({ $0 }) { throw failure }
+    }
+}

@@ -1,0 +1,59 @@
+import CDispatch
+import CoreFoundation
+import Foundation
+import Glibc
+
+/// What the files of a data directory say of its tables. That takes a moment for thousands of them; the server would have to open each.
+struct TableFiles {
+    /// Application tables outside InnoDB, and as which file and when their definitions were written. The server copies InnoDB as it is
+    /// at one moment. Another table that is made or dropped meanwhile may be in the copy in part.
+    private(set) var outsideInnoDB: [String: String] = [:]
+    /// Tables that should have a data file, and have none.
+    private(set) var withoutData: Set<String> = []
+
+    private static let dataEndings: Set<String> = ["ibd", "MYD", "MYI", "MAD", "MAI", "MRG", "CSV"]
+    private static let serverSchemas: Set<String> = ["mysql", "sys", "performance_schema"]
+
+    init(in directory: String) {
+        for schema in Self.names(in: directory) {
+            var defined: Set<String> = []
+            var filled: Set<String> = []
+            // The server writes `.` and `#` in names as digits. A partition follows `#`, and what begins with it is temporary.
+            for file in Self.names(in: directory + "/" + schema) where !file.hasPrefix("#") {
+                let table = "\(schema)/\(file.prefix { $0 != "." && $0 != "#" })"
+                let ending = file.split(separator: ".").last.map(String.init) ?? ""
+                if ending == "frm" { defined.insert(table) }
+                guard Self.dataEndings.contains(ending) else { continue }
+                filled.insert(table)
+                if ending != "ibd", !Self.serverSchemas.contains(schema) {
+                    outsideInnoDB[table] = outsideInnoDB[table] ?? Self.version(of: "\(directory)/\(table).frm")
+                }
+            }
+            for table in defined.subtracting(filled) where Self.needsData("\(directory)/\(table).frm") {
+                withoutData.insert(table)
+            }
+        }
+    }
+
+    /// None for what is no folder, or gone by now.
+    private static func names(in folder: String) -> [String] {
+        do { return try FileManager.default.contentsOfDirectory(atPath: folder) } catch { return [] }
+    }
+
+    private static func version(of definition: String) -> String? {
+        var status = stat()
+        guard stat(definition, &status) == 0 else { return nil }
+        return "\(status.st_ino) \(status.st_mtim.tv_sec) \(status.st_mtim.tv_nsec)"
+    }
+
+    /// The definition names the engine. Views, and tables of engines that keep their rows elsewhere, have no data file.
+    private static func needsData(_ definition: String) -> Bool {
+        let (myISAM, innoDB, aria): (UInt8, UInt8, UInt8) = (9, 12, 42)
+        guard let file = FileHandle(forReadingAtPath: definition) else { return false }
+        do {
+            defer { file.closeFile() }
+            let header = [UInt8](try file.read(upToCount: 4) ?? Data())
+            return header.count == 4 && header[0] == 0xfe && [myISAM, innoDB, aria].contains(header[3])
+        } catch { return false }
+    }
+}

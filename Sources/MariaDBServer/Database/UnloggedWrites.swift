@@ -1,0 +1,34 @@
+import Config
+import Foundation
+import Platform
+
+/// Records on disk that a leader's server may have committed without its binary log. No export can contain such writes,
+/// so the database's files are kept when a copy replaces them. All methods block.
+struct UnloggedWrites: Sendable {
+    let paths: ServerPaths
+
+    private var marker: String { paths.dataDirectory + "/unlogged-writes" }
+    private var keptPrefix: String { paths.files + ".unlogged-" }
+
+    var areSuspected: Bool { FileManager.default.fileExists(atPath: marker) }
+
+    func suspect() throws {
+        try DurableFile.write(
+            "The database may hold writes that are in no binary log.\n", to: marker)
+    }
+
+    func clear() throws { try DurableFile.remove(marker) }
+
+    /// Moves the database's files to a name that nothing removes.
+    func keepDatabase() throws {
+        let stamp = Date().formatted(.iso8601).replacingOccurrences(of: ":", with: "")
+        try DurableFile.move(paths.files, to: keptPrefix + stamp)
+    }
+
+    /// The databases that were kept, until an administrator removes them.
+    var keptDatabases: [String] {
+        let folder = URL(fileURLWithPath: keptPrefix).deletingLastPathComponent().path
+        let names = (try? FileManager.default.contentsOfDirectory(atPath: folder)) ?? []
+        return names.map { "\(folder)/\($0)" }.filter { $0.hasPrefix(keptPrefix) }.sorted()
+    }
+}

@@ -1,0 +1,129 @@
+import APIModel
+import ClusterCore
+import Config
+import DataTransfer
+import Logging
+import NIOCore
+import Platform
+import Probes
+import ReplicatedLog
+import Replication
+import WANLink
+
+/// The leader's part in copies: who needs one, and who may begin.
+@NodeLoop
+package final class RebuildPermits: NodeComponent {
+    package let environment: NodeEnvironment
+    /// Whom this node, as the leader, lets rebuild its database, until that member's reports say that it does.
+    private var grants: [NodeNumber: ContinuousClock.Instant] = [:]
+    /// Requests that their members have not acknowledged yet.
+    private var pending: [NodeNumber: (id: UInt32, message: ByteBuffer, expiry: ContinuousClock.Instant)] = [:]
+
+    /// For how long a request is sent again.
+    private static let deliveryTimeout = Duration.seconds(30)
+
+    package init(_ environment: NodeEnvironment) { self.environment = environment }
+
+    /// What a new member should begin with. The log has what the data went through, which may be many times as much.
+    package func isCopyQuicker() async -> Bool {
+        let logBytes = cluster.log.bytes(after: .zero)
+        guard configuration.database.managed, CopyOrLog.isCopyQuicker(logBytes: logBytes, dataBytes: 0) else {
+            return false
+        }
+        let directory = ServerPaths(dataDirectory: configuration.node.dataDirectory).data
+        do {
+            let dataBytes = try await BlockingThread.run("size") { DirectorySize.bytes(of: directory) }
+            return CopyOrLog.isCopyQuicker(logBytes: logBytes, dataBytes: dataBytes)
+        } catch {
+            logger.debug(
+                "the data could not be measured, so a new member gets the log", metadata: ["error": "\(error)"])
+            return false
+        }
+    }
+
+    /// As the leader: tells the member, which then asks when it may begin.
+    package func askForRebuild(
+        id: String, _ request: RebuildRequest, because reason: String? = nil
+    ) throws(AdministrationError) -> Member {
+        let membership = cluster.membership
+        guard let member = membership[id: id] else { throw .notFound(reason: "there is no member \(id)") }
+        guard !cluster.isInBridge else { throw .refused(reason: "a Galera cluster copies its nodes itself") }
+        guard member.role.hasDatabase else { throw .refused(reason: "\(id) is a witness and has no database") }
+        guard member.number != identity.number else {
+            throw .refused(reason: "\(id) leads; hand leadership over first: wolfscale switchover")
+        }
+        if let from = request.from {
+            guard let donor = membership[id: from], donor.role.hasDatabase, from != id else {
+                throw .refused(reason: "\(from) is not another member with a database")
+            }
+        }
+        guard cluster.recentReport(of: member.number) != nil else {
+            throw .unavailable(reason: "\(id) does not answer; start its agent first", retryAfterSeconds: 5)
+        }
+        let requestID = UInt32.random(in: 1 ... .max)
+        let options = RebuildOptions(
+            from: request.from, bytesPerSecondMax: request.rateMB.map { Int($0 * 1_000_000) }, reason: reason,
+            id: requestID)
+        let message: ByteBuffer
+        do { message = PeerMessage.encode(rebuild: try ByteBuffer(json: options)) } catch {
+            throw .invalid(reason: "\(error)")
+        }
+        pending[member.number] = (requestID, message, .now + Self.deliveryTimeout)
+        peers.sendControl(message, to: member.number)
+        return member
+    }
+
+    /// Control messages are dropped while the link to a member is down, even if that member's own reports arrive.
+    package func resendRequests() {
+        for (member, request) in pending {
+            // An earlier release acknowledges nothing, and would rebuild once for each message.
+            let isDone = cluster.recentReport(of: member).map { $0.rebuildRequest ?? request.id } == request.id
+            if isDone || request.expiry < .now {
+                pending[member] = nil
+            } else {
+                peers.sendControl(request.message, to: member)
+            }
+        }
+    }
+
+    package func answer(toRebuild id: String, isWanted: Bool) -> PeerAnswer {
+        guard cluster.isLeader, let asking = cluster.membership[id: id] else {
+            return .tryLater(reason: "the leader has changed")
+        }
+        let now = ContinuousClock.now
+        grants = grants.filter { now - $0.value < .seconds(5) }
+        switch RebuildPolicy.decide(asking.number, isWanted: isWanted, databases) {
+        case .yes:
+            grants[asking.number] = now
+            return .done
+        case .later(let reason): return .tryLater(reason: reason)
+        case .ask(let reason): return .refused(reason: reason)
+        }
+    }
+
+    /// Of all members, as this one knows them.
+    package var databases: [RebuildPolicy.Database] {
+        cluster.membership.members.filter(\.role.hasDatabase).map { member in
+            let isOwn = member.number == identity.number
+            let report = cluster.report(of: member.number)
+            var database = RebuildPolicy.Database(
+                id: member.id, number: member.number, isGood: report?.database == (isOwn ? .primary : .replica),
+                isRebuilding: !isOwn && (report?.database == .rebuilding || grants[member.number] != nil),
+                stoppedAt: isOwn ? nil : report?.stoppedAt)
+            database.running = report?.software?.mariadb.flatMap { ServerVersion($0)?.series }
+            database.installed = report?.software?.installed.flatMap { ServerVersion($0)?.series }
+            return database
+        }
+    }
+}
+
+/// Which of the two gives a new member its data sooner.
+enum CopyOrLog {
+    /// What a copy costs however little there is: it has the server's own files, and is prepared at the end.
+    private static let copyBytesMin: UInt64 = 300 << 20
+
+    /// Files are copied about twice as quickly as the log is applied.
+    static func isCopyQuicker(logBytes: UInt64, dataBytes: UInt64) -> Bool {
+        logBytes > copyBytesMin + dataBytes / 2
+    }
+}

@@ -1,0 +1,177 @@
+import ClusterCore
+import DataTransfer
+import Foundation
+import Logging
+import MariaDBClient
+import Platform
+import ReplicatedLog
+import Replication
+import Verification
+
+/// Has every member compute the same checksums at the same position in the log, while clients write.
+///
+/// The leader runs a statement that computes a checksum and stores it. The statement is replicated instead of its result, so every member
+/// computes its own. (docs/decisions/0025)
+@NodeLoop
+final class MemberChecks: NodeComponent {
+    let environment: NodeEnvironment
+    private let driver: DatabaseDriver
+    private let runner: SQLRunner
+
+    /// Times must look the same on all hosts. Whoever holds a lock is not waited for.
+    private static let initStatements =
+        SystemTable.initStatements + [
+            "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ",
+            "SET SESSION innodb_lock_wait_timeout = 2, lock_wait_timeout = 2",
+        ]
+
+    /// What the members have computed.
+    struct Answers {
+        var own: Set<TableCheck>
+        var members: [String: Set<TableCheck>] = [:]
+        /// Members that were away or too far behind.
+        var absent: [String] = []
+
+        /// The items that differ, by member.
+        var differing: [String: [String]] {
+            members.mapValues { Set(own.symmetricDifference($0).map(\.item)).sorted() }
+        }
+    }
+
+    /// Nil without a database.
+    init(_ environment: NodeEnvironment, _ driver: DatabaseDriver, name: String) {
+        let server = driver.server
+        self.environment = environment
+        self.driver = driver
+        var login = server.administration
+        login.initStatements += Self.initStatements
+        runner = SQLRunner(login, deadline: .seconds(60), name: name)
+    }
+
+    func close() { runner.close() }
+
+    func read<Value: Sendable>(
+        _ body: @escaping @Sendable (SQLSession) throws(SQLError) -> Value
+    ) async throws(SQLError) -> Value { try await runner.run(body) }
+
+    /// Runs statements that write, unless this server has become a replica: its account could write there too.
+    func write<Value: Sendable>(
+        _ body: @escaping @Sendable (SQLSession) throws(SQLError) -> Value
+    ) async throws(SQLError) -> Value {
+        guard driver.isPrimary else { throw SQLError(kind: .client, message: "this node leads no more") }
+        return try await runner.run { session throws(SQLError) in
+            guard try session.query("SELECT \(SQLSession.isReadOnly)").scalar == "0" else {
+                throw SQLError(kind: .client, message: "this server takes no writes any more")
+            }
+            return try body(session)
+        }
+    }
+
+    /// Makes the table of results if it is missing.
+    func prepare() async throws(SQLError) {
+        try await write { session throws(SQLError) in
+            do throws(SQLError) { try session.query("SELECT 1 FROM \(ComparedTable.results) LIMIT 0") } catch {
+                guard error.errno == 1146 else { throw error }
+                try session.query(
+                    """
+                    CREATE TABLE IF NOT EXISTS \(ComparedTable.results) (run VARCHAR(40) CHARACTER SET ascii, \
+                    item VARCHAR(255) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin, found BIGINT UNSIGNED, crc BIGINT UNSIGNED, \
+                    PRIMARY KEY (run, item)) ENGINE=InnoDB
+                    """)
+            }
+        }
+    }
+
+    /// Removes what interrupted comparisons have left.
+    func clear() async throws(SQLError) {
+        try await write { session throws(SQLError) in _ = try session.query("DELETE FROM \(ComparedTable.results)") }
+    }
+
+    /// Stores a first result: a server may have nothing else to say in this run.
+    func begin(_ run: String) async throws(SQLError) {
+        try await write { session throws(SQLError) in
+            _ = try session.query("INSERT INTO \(ComparedTable.results) VALUES ('\(run)', '', 0, 0)")
+        }
+    }
+
+    /// Collects the results of a run, and deletes them afterwards.
+    func answers(_ run: String) async throws -> Answers {
+        let own = try await read { session throws(SQLError) in try TableCheck.read(run: run, session) }
+        guard !own.isEmpty else {
+            throw AgentError("somebody has deleted the checksums meanwhile; run `wolfscale verify` again")
+        }
+        var answers = Answers(own: Set(own))
+        let lsn = cluster.committed
+        for member in cluster.membership.members
+        where member.number != environment.identity.number && member.role.hasDatabase {
+            let request = PeerRequest.checks(id: environment.identity.nodeID, run: run, through: lsn)
+            let answer = await peers.client.ask(
+                request, member.address)
+            if case .success(.checks(let checks)) = answer {
+                answers.members[member.id] = Set(checks)
+            } else {
+                answers.absent.append(member.id)
+            }
+        }
+        try await write { session throws(SQLError) in
+            _ = try session.execute("DELETE FROM \(ComparedTable.results) WHERE run = ?", [.string(run)])
+        }
+        return answers
+    }
+
+    /// Runs statements that store the results of a new run, and collects these.
+    private func answers(_ statements: @Sendable (_ run: String) -> [String]) async throws -> Answers {
+        let run = UUID().uuidString
+        let all = statements(run)
+        try await begin(run)
+        try await write { session throws(SQLError) in for statement in all { try session.query(statement) } }
+        return try await answers(run)
+    }
+
+    // MARK: Definitions
+
+    /// The scopes in which some member differs, and which members did not take part.
+    func differing(_ scopes: [DefinitionScope]) async throws -> (scopes: [DefinitionScope], absent: [String]) {
+        let found = try await answers { run in
+            scopes.enumerated().map { $1.checksum(run: run, item: "\($0)") }
+        }
+        return (Set(found.differing.values.joined()).compactMap { Int($0) }.sorted().map { scopes[$0] }, found.absent)
+    }
+
+    struct DefinitionAnswers {
+        var members: [String: [ServerDefinitions.Difference]] = [:]
+        var absent: [String] = []
+        /// Whether these are all differences.
+        var isWhole = true
+    }
+
+    /// An answer must fit into a frame.
+    private static let listedMax = 600
+
+    /// How the other members' definitions differ: first by buckets, then those of the buckets that differ.
+    func differences(in scope: DefinitionScope) async throws -> DefinitionAnswers {
+        let sums = try await answers { run in [scope.checksums(run: run)] }
+        var found = DefinitionAnswers(absent: sums.absent)
+        let differing = Set(sums.differing.values.joined()).compactMap { Int($0) }.sorted()
+        var (buckets, count) = ([Int](), 0)
+        for bucket in differing {
+            let sizes = ([sums.own] + sums.members.values).compactMap { checks in
+                checks.first { $0.item == "\(bucket)" }.flatMap { Int($0.rows) }
+            }
+            count += sizes.max() ?? 0
+            guard buckets.isEmpty || count <= Self.listedMax else {
+                found.isWhole = false
+                break
+            }
+            buckets.append(bucket)
+        }
+        guard !buckets.isEmpty else { return found }
+        let chosen = buckets
+        let definitions = try await answers { run in [scope.list(chosen, run: run)] }
+        found.absent = definitions.absent
+        let own = ServerDefinitions(definitions.own)
+        found.members = definitions.members.mapValues { own.differences(at: ServerDefinitions($0)) }
+            .filter { !$0.value.isEmpty }
+        return found
+    }
+}

@@ -1,0 +1,179 @@
+import ClusterCore
+import Cryptography
+import Foundation
+import MariaDBClient
+import MariaDBWire
+
+/// A column as the server defines it. It adds what the binlog lacks: the name, the sign and the character set.
+struct ColumnDefinition {
+    package var name: String
+    /// `DATA_TYPE`, such as `int`.
+    var dataType: String
+    /// `COLUMN_TYPE`, such as `int(10) unsigned`.
+    var columnType = ""
+    var characterSet: String?
+    var octets = 0
+    /// Virtual or stored. MariaDB 11.8 leaves such columns out of the row images of updates and deletes.
+    var isGenerated = false
+
+    /// Longer values are compared by their digest.
+    private static let literalBytesMax = 3_072
+    private static let displayedCharactersMax = 200
+
+    var quotedName: String { SQLSession.quoted(name) }
+
+    /// How the binlog records this type; nil for a type that is not known here.
+    var loggedKind: LoggedColumn.Kind? {
+        switch dataType {
+        case "tinyint", "smallint", "mediumint", "int", "bigint": .integer
+        case "float": .float
+        case "double": .double
+        case "decimal": .decimal
+        case "bit": .bit
+        case "year": .year
+        case "date": .date
+        case "time": .time
+        case "datetime": .datetime
+        case "timestamp": .timestamp
+        case "enum": .enumeration
+        case "set": .set
+        case "char", "varchar", "binary", "varbinary", "tinytext", "text", "mediumtext", "longtext", "tinyblob", "blob",
+            "mediumblob", "longblob", "uuid", "inet4", "inet6", "geometry", "point", "linestring", "polygon",
+            "multipoint", "multilinestring", "multipolygon", "geometrycollection":
+            .string
+        default: nil
+        }
+    }
+
+    // MARK: Comparing
+
+    /// A condition that holds when the column equals `value` under its collation, as keys compare. It can use an index.
+    /// The session's time zone must be UTC.
+    func equals(_ value: LoggedValue) -> String {
+        switch value {
+        case .null, .omitted: "\(quotedName) IS NULL"
+        case .integer, .decimal: "\(quotedName) = \(display(value))"
+        // Compared with a number, a SET of 64 members is signed.
+        case .unsigned(let bits):
+            dataType == "set" ? "CAST(\(quotedName) AS UNSIGNED) = \(bits)" : "\(quotedName) = \(bits)"
+        case .float(let number): equals(.double(Double(number)))
+        case .double(let number): "\(quotedName) = \(number)\("\(number)".contains("e") ? "" : "e0")"
+        case .temporal(let text): "\(quotedName) = '\(text)'"
+        case .bytes(let bytes): "\(quotedName) = \(characterSet.map { "_\($0) " } ?? "")X'\(padded(bytes).hex)'"
+        }
+    }
+
+    /// A condition that holds when the column has exactly `value`: case and trailing spaces count.
+    func isIdentical(to value: LoggedValue) -> String {
+        guard case .bytes(let logged) = value else { return equals(value) }
+        let (column, bytes) = ("CAST(\(quotedName) AS BINARY)", padded(logged))
+        return bytes.count <= Self.literalBytesMax
+            ? "\(column) = X'\(bytes.hex)'" : "SHA2(\(column), 256) = '\(Digest.sha256(bytes).hex)'"
+    }
+
+    /// Restores the trailing zeros that the binlog omits.
+    private func padded(_ bytes: [UInt8]) -> [UInt8] {
+        let length = ["binary": octets, "uuid": 16, "inet6": 16, "inet4": 4][dataType] ?? 0
+        return bytes + [UInt8](repeating: 0, count: max(0, length - bytes.count))
+    }
+
+    // MARK: Displaying
+
+    func display(_ value: LoggedValue) -> String {
+        switch value {
+        case .null: "NULL"
+        case .omitted: "?"
+        case .integer(let signed, let unsigned):
+            if dataType.isEmpty, signed < 0 {
+                "\(signed) (\(unsigned))"
+            } else {
+                columnType.contains("unsigned") ? "\(unsigned)" : "\(signed)"
+            }
+        case .unsigned(let number): display(number)
+        case .decimal(let text): text
+        case .float(let number): "\(number)"
+        case .double(let number): "\(number)"
+        case .temporal(let text): "'\(text)'"
+        case .bytes(let bytes): display(padded(bytes))
+        }
+    }
+
+    /// An expression for the column's value, whose result ``display(selected:)`` takes.
+    var selection: String {
+        guard loggedKind == .string else { return loggedKind == .bit ? "CAST(\(quotedName) AS UNSIGNED)" : quotedName }
+        return "LEFT(CAST(\(quotedName) AS BINARY), \(4 * Self.displayedCharactersMax + 4))"
+    }
+
+    func display(selected bytes: [UInt8]?) -> String {
+        guard let bytes else { return "NULL" }
+        let text = String(decoding: bytes, as: UTF8.self)
+        switch loggedKind {
+        case .string, nil: return display(bytes)
+        case .integer, .float, .double, .decimal, .bit, .year: return text
+        case .date, .time, .datetime, .timestamp, .enumeration, .set: return Self.quote(text)
+        }
+    }
+
+    private func display(_ number: UInt64) -> String {
+        guard dataType == "enum" || dataType == "set" else { return "\(number)" }
+        let members = members.enumerated().filter { index, _ in
+            dataType == "set" ? number >> index & 1 == 1 : number == index + 1
+        }
+        return members.isEmpty && number > 0 ? "\(number)" : Self.quote(members.map(\.element).joined(separator: ","))
+    }
+
+    /// The members in `enum('a','it''s')`.
+    private var members: [String] {
+        var members: [String] = []
+        let parts = columnType.split(separator: "'", omittingEmptySubsequences: false)
+        for index in stride(from: 1, to: parts.count, by: 2) {
+            let start = parts[index - 1].isEmpty ? members.popLast().map { $0 + "'" } : nil
+            members.append((start ?? "") + parts[index])
+        }
+        return members
+    }
+
+    private func display(_ bytes: [UInt8]) -> String {
+        let head = Array(bytes.prefix(4 * Self.displayedCharactersMax + 4))
+        switch dataType {
+        case "uuid" where bytes.count == 16:
+            return "'" + [0..<4, 4..<6, 6..<8, 8..<10, 10..<16].map { bytes[$0].hex }.joined(separator: "-") + "'"
+        case "inet6" where bytes.count == 16:
+            return "'" + (0..<8).map { bytes[2 * $0..<2 * $0 + 2].hex }.joined(separator: ":") + "'"
+        case "inet4": return "'" + bytes.map { "\($0)" }.joined(separator: ".") + "'"
+        default: break
+        }
+        if let text = text(head) { return Self.quote(text) }
+        let count = Self.displayedCharactersMax / 2
+        return (characterSet.map { "_\($0) " } ?? "") + "X'\(head.prefix(count).hex)'" + (head.count > count ? "…" : "")
+    }
+
+    private func text(_ bytes: [UInt8]) -> String? {
+        switch characterSet {
+        case "utf8", "utf8mb3", "utf8mb4": String(decoding: bytes, as: UTF8.self)
+        case "latin1": String(bytes: bytes, encoding: .windowsCP1252)
+        case "ucs2", "utf16": String(bytes: bytes, encoding: .utf16BigEndian)
+        case "utf16le": String(bytes: bytes, encoding: .utf16LittleEndian)
+        case "utf32": String(bytes: bytes, encoding: .utf32BigEndian)
+        case nil where dataType.isEmpty: String(validating: bytes, as: UTF8.self)
+        default: bytes.allSatisfy { (0x20..<0x7F).contains($0) } ? String(decoding: bytes, as: UTF8.self) : nil
+        }
+    }
+
+    private static func quote(_ text: String) -> String {
+        let escaped = text.replacingOccurrences(of: "\\", with: "\\\\").replacingOccurrences(of: "'", with: "''")
+        return "'\(escaped.shortened(to: displayedCharactersMax))'"
+    }
+}
+
+extension String {
+    /// At most `count` Unicode scalars, with control characters escaped, so that a terminal does not interpret them.
+    package func shortened(to count: Int) -> String {
+        var text = ""
+        for scalar in unicodeScalars.prefix(count) {
+            let isControl = scalar.properties.generalCategory == .control
+            text += isControl ? scalar.escaped(asASCII: true) : String(scalar)
+        }
+        return unicodeScalars.dropFirst(count).isEmpty ? text : text + "…"
+    }
+}

@@ -1,0 +1,173 @@
+import APIModel
+import ClusterCore
+import Cryptography
+import Foundation
+import MariaDBWire
+import NIOCore
+import Platform
+
+/// One export in `<data_dir>/orphans`: binary log files, `orphans.sql`, `orphans.replay.sql` and the manifest. All
+/// methods block on the disk.
+package struct OrphanFolder: Sendable {
+    package let directory: String
+
+    package init(directory: String) { self.directory = directory }
+
+    package var name: String { URL(fileURLWithPath: directory).lastPathComponent }
+
+    /// The exports in `parent`, the oldest first.
+    package static func all(in parent: String) -> [OrphanFolder] {
+        let names = (try? FileManager.default.contentsOfDirectory(atPath: parent)) ?? []
+        func stamp(_ name: String) -> Substring { name.dropFirst(name.hasPrefix("log-") ? 4 : 0) }
+        return names.filter { !$0.hasPrefix(".") }.sorted { stamp($0) < stamp($1) }
+            .map { OrphanFolder(directory: "\(parent)/\($0)") }
+            .filter { folder in
+                !folder.binlogs.isEmpty
+                    || ["orphans.sql", OrphanManifest.fileName].contains {
+                        FileManager.default.fileExists(atPath: "\(folder.directory)/\($0)")
+                    }
+            }
+    }
+
+    /// A path in `parent` for a new export, named after the present time.
+    package static func newDirectory(in parent: String, prefix: String = "") -> String {
+        let stamp = ISO8601DateFormatter().string(from: Date()).replacingOccurrences(of: ":", with: "")
+        var (path, number) = ("\(parent)/\(prefix)\(stamp)", 1)
+        while FileManager.default.fileExists(atPath: path) {
+            number += 1
+            path = "\(parent)/\(prefix)\(stamp)-\(number)"
+        }
+        return path
+    }
+
+    /// The files that are named like binary logs: `name.000001`.
+    package var binlogs: [String] {
+        let names = (try? FileManager.default.contentsOfDirectory(atPath: directory)) ?? []
+        return names.compactMap { name -> (number: Int, path: String)? in
+            guard let suffix = name.split(separator: ".").last, suffix.count >= 6, let number = Int(suffix) else {
+                return nil
+            }
+            return (number, "\(directory)/\(name)")
+        }.sorted { $0.number < $1.number }.map(\.path)
+    }
+
+    // MARK: The manifest
+
+    package func manifest() throws -> OrphanManifest {
+        if let manifest = try OrphanManifest.read(in: directory) { return manifest }
+        let written = try FileManager.default.attributesOfItem(atPath: directory)[.modificationDate] as? Date
+        return OrphanManifest(
+            state: .unknown, exportedAt: (written ?? Date()).formatted(.iso8601),
+            obstacle: binlogs.isEmpty ? "an earlier release exported it as text only" : nil)
+    }
+
+    package var summary: OrphanExportSummary {
+        let manifest: OrphanManifest
+        do { manifest = try self.manifest() } catch {
+            manifest = OrphanManifest(
+                state: .unknown, exportedAt: "", obstacle: "\(OrphanManifest.fileName) is damaged")
+        }
+        return OrphanExportSummary(
+            name: name, directory: directory, exportedAt: manifest.exportedAt, state: manifest.state,
+            transactions: manifest.transactions, obstacle: manifest.obstacle)
+    }
+
+    package func update(_ change: (inout OrphanManifest) -> Void) throws {
+        var manifest = try manifest()
+        change(&manifest)
+        try manifest.write(in: directory)
+    }
+
+    package func setState(_ state: OrphanExportSummary.State) throws { try update { $0.state = state } }
+
+    /// Whether the site of a bridge has rejoined since this export.
+    package var hasRejoined: Bool { (try? manifest())?.site?.hasRejoined == true }
+
+    package func markRejoined() throws { try update { $0.site?.hasRejoined = true } }
+
+    // MARK: Completing an export
+
+    /// Writes the manifest, and makes all files durable. Call it before the export is reported. (I20)
+    ///
+    /// - Parameter shared: transactions through this state are in the cluster's log, and no orphans.
+    @discardableResult
+    package func seal(shared: GTIDState, site: OrphanManifest.Site? = nil, obstacle: String? = nil) throws
+        -> OrphanManifest
+    {
+        var manifest = OrphanManifest(
+            exportedAt: Date().formatted(.iso8601), shared: shared, obstacle: obstacle, site: site)
+        var digests: [String: String] = [:]
+        var (count, fingerprint) = (0, [UInt8]())
+        do {
+            let reader = OrphanFileReader(binlogs, shared: shared)
+            while let events = try reader.next() {
+                let transaction = LoggedTransaction(events)
+                if transaction.isBookkeeping { continue }
+                let digest = transaction.digest
+                fingerprint = Digest.sha256(fingerprint, Array(digest.utf8))
+                guard transaction.isRelevant else { continue }
+                count += 1
+                if transaction.obstacle == nil { digests[transaction.name] = digest }
+            }
+            (manifest.transactions, manifest.fingerprint) = (count, fingerprint.hex)
+        } catch let error as BinlogDecodingError { manifest.obstacle = error.description }
+        try ReplayScript.rewrite(directory + "/orphans.replay.sql", digests: digests)
+        try DurableFile.syncTree(directory)
+        try manifest.write(in: directory)
+        return manifest
+    }
+
+    // MARK: Reading
+
+    package func reader() throws -> OrphanFileReader {
+        OrphanFileReader(binlogs, shared: try manifest().shared ?? GTIDState())
+    }
+}
+
+/// Reads the orphans in an export's binary log files, one at a time.
+package final class OrphanFileReader: @unchecked Sendable {  // its owner calls it from one thread at a time
+    private var files: ArraySlice<String>
+    private let shared: [GTID]
+    private var file: FileHandle?
+    private var splitter = TransactionSplitter()
+    private var ready: ArraySlice<ByteBuffer> = []
+
+    private static let magic = Data([0xFE, 0x62, 0x69, 0x6E])
+    private static let readBytes = 1 << 20
+
+    package init(_ files: [String], shared: GTIDState) {
+        self.files = files[...]
+        self.shared = shared.gtids
+    }
+
+    /// The events of the next orphan; nil at the end.
+    package func next() throws -> ByteBuffer? {
+        while let events = try nextTransaction() {
+            guard let gtid = GTIDEvent(events)?.gtid,
+                shared.contains(where: {
+                    $0.domain == gtid.domain && $0.server == gtid.server && $0.sequence >= gtid.sequence
+                })
+            else { return events }
+        }
+        return nil
+    }
+
+    private func nextTransaction() throws -> ByteBuffer? {
+        while ready.isEmpty {
+            if let file {
+                let data = try file.read(upToCount: Self.readBytes) ?? Data()
+                if data.isEmpty { self.file = nil }
+                ready = try splitter.append(data.withUnsafeBytes { ByteBuffer(bytes: $0) })[...]
+                continue
+            }
+            // A large transaction may continue in the next file.
+            guard let path = files.popFirst() else { return splitter.finish() }
+            let opened = try FileHandle(forReadingFrom: URL(fileURLWithPath: path))
+            guard try opened.read(upToCount: 4) == Self.magic else {
+                throw BinlogDecodingError("\(path) is no binary log")
+            }
+            file = opened
+        }
+        return ready.popFirst()
+    }
+}

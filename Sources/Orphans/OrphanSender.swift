@@ -1,0 +1,130 @@
+import APIModel
+import ClusterCore
+import Foundation
+import MariaDBWire
+import NIOCore
+import NIOPosix
+import Platform
+import ReplicatedLog
+import Replication
+
+/// Sends an export to the leader's agent, which applies it. It needs no other connection than the agents' link.
+@NodeLoop
+package struct OrphanSender {
+    private let environment: NodeEnvironment
+    private let folder: OrphanFolder
+
+    private nonisolated static let chunkBytesMax = 256 << 10
+    private nonisolated static let chunkTransactionsMax = 200
+    private static let listedMax = 1_000
+    private static let listedBytesMax = 4 << 20
+
+    package init(_ folder: OrphanFolder, _ environment: NodeEnvironment) {
+        self.folder = folder
+        self.environment = environment
+    }
+
+    private struct Portion: Sendable {
+        var events = ByteBuffer()
+        /// Of transactions that are not sent.
+        var outcomes: [OrphanOutcome] = []
+        var isLast = false
+    }
+
+    package func apply(isDryRun: Bool) async throws -> OrphanReport {
+        let (threads, log) = (environment.threads, environment.cluster.log)
+        let (manifest, reader) = try await threads.runIfActive { [folder] in
+            (try folder.manifest(), try folder.reader())
+        }
+        var report = OrphanReport(name: folder.name, dryRun: isDryRun)
+        var chunk = OrphanChunk(job: UUID().uuidString, isDryRun: isDryRun)
+        var listedBytes = 0
+        while true {
+            try Task.checkCancellation()
+            var portion = try await threads.runIfActive {
+                // An earlier release did not record which of the exported transactions the cluster has.
+                try Self.read(reader) { try manifest.shared == nil && log.contains($0) }
+            }
+            var outcomes: [OrphanOutcome] = []
+            while let bytes = portion.events.readBytes(length: min(Self.chunkBytesMax, portion.events.readableBytes)),
+                !bytes.isEmpty
+            {
+                chunk.events = Data(bytes)
+                guard case .outcomes(let answered)? = try await ask(.apply(chunk)) else {
+                    throw AgentError("the primary's agent runs an earlier release; upgrade it first")
+                }
+                outcomes += answered
+                chunk.offset += bytes.count
+            }
+            for outcome in outcomes + portion.outcomes { Self.add(outcome, to: &report, &listedBytes) }
+            if portion.isLast { return report }
+        }
+    }
+
+    /// The digests of the orphans that the primary has applied.
+    package func findApplied() async throws -> Set<String> {
+        let threads = environment.threads
+        let reader = try await threads.runIfActive { [folder] in try folder.reader() }
+        var applied: Set<String> = []
+        while true {
+            let digests = try await threads.runIfActive {
+                var digests: [String] = []
+                while digests.count < 5_000, let events = try reader.next() {
+                    digests.append(LoggedTransaction(events).digest)
+                }
+                return digests
+            }
+            guard !digests.isEmpty, case .applied(let found)? = try await ask(.findApplied(digests: digests)) else {
+                return applied
+            }
+            applied.formUnion(found)
+        }
+    }
+
+    private nonisolated static func read(_ reader: OrphanFileReader, isLogged: (GTID) throws -> Bool) throws -> Portion
+    {
+        var portion = Portion()
+        for _ in 0..<chunkTransactionsMax where portion.events.readableBytes < chunkBytesMax {
+            guard let events = try reader.next() else {
+                portion.isLast = true
+                break
+            }
+            let transaction = LoggedTransaction(events)
+            guard transaction.isRelevant else { continue }
+            if let gtid = transaction.gtid, try isLogged(gtid) {
+                portion.outcomes.append(OrphanOutcome(gtid: transaction.name, result: .alreadyApplied))
+            } else if transaction.problem != nil {
+                // It may lack its last event, without which the receiver could not tell where it ends.
+                portion.outcomes.append(
+                    OrphanOutcome(gtid: transaction.name, result: .unsupported, reason: transaction.obstacle))
+            } else {
+                portion.events.writeImmutableBuffer(events)
+            }
+        }
+        return portion
+    }
+
+    private static func add(_ outcome: OrphanOutcome, to report: inout OrphanReport, _ listedBytes: inout Int) {
+        switch outcome.result {
+        case .applied: return report.applied += 1
+        case .alreadyApplied: return report.alreadyApplied += 1
+        case .conflict: report.conflicts += 1
+        case .unsupported: report.unsupported += 1
+        }
+        listedBytes += outcome.change?.size ?? 0
+        if report.unapplied.count < listedMax, listedBytes < listedBytesMax { report.unapplied.append(outcome) }
+    }
+
+    /// - Returns: nil when the leader's release does not know the request.
+    private func ask(_ transfer: OrphanTransfer) async throws -> OrphanTransfer.Answer? {
+        let leader = environment.cluster.leaderMember?.id ?? "the leader"
+        let request = PeerRequest.orphans(id: environment.identity.nodeID, transfer)
+        switch try await environment.peers.askLeader(request, within: OrphanIntake.chunkTimeMax).get() {
+        case .orphans(let answer): return answer
+        case .refused(let reason) where reason.contains("does not know the request"): return nil
+        case .refused(let reason), .tryLater(let reason): throw AgentError("\(leader) answers: \(reason)")
+        case .welcome, .done, .askLeader, .certificate, .baseline, .checks, .accounts, .session, .recovery:
+            throw AgentError("\(leader) sent an unexpected answer")
+        }
+    }
+}

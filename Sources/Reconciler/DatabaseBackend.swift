@@ -1,0 +1,188 @@
+import APIModel
+import ClusterCore
+import MariaDBClient
+import Orphans
+import Platform
+import Probes
+import Proxy
+import ReplicatedLog
+import Replication
+import Verification
+import WANLink
+
+/// The database that a node serves: one MariaDB server, one Galera site, or none on a witness.
+///
+/// Code above this interface works with any backend. The default implementations describe a node without a database:
+/// they report nothing, and refuse each command with the reason.
+@NodeLoop
+package protocol DatabaseBackend: LogApplier {
+    var traits: BackendTraits { get }
+    func start()
+    /// Compares the actual state of the database with the required one. Called twice a second.
+    func reconcile()
+    /// Called before a planned shutdown, while consensus still runs.
+    func prepareToStop() async
+    /// Stops the backend so that no commit can bypass the quorum. (I5)
+    func stop() async throws
+
+    // MARK: Leadership
+
+    var isPrimary: Bool { get }
+    func leadershipChanged(to view: LeadershipView)
+    /// Replicates state that only the leader has, before a planned switchover.
+    func prepareHandover() async
+    /// Stops writes, and then transfers leadership.
+    ///
+    /// - Parameter abandoning: Does not wait for writes that are missing from the log.
+    func stepDown(to target: NodeNumber?, abandoning: Bool)
+    /// Runs a switchover by the backend's own rules. Returns nil to leave it to the leader's standard procedure.
+    func switchover(_ request: SwitchoverRequest) async throws(AdministrationError) -> SwitchoverResult?
+    /// Why the member `id` cannot be removed or replaced at the moment; nil if it can.
+    func obstacle(toRemoving id: String) -> String?
+    /// Why no member's role can change at the moment; nil if it can.
+    var roleChangeObstacle: String? { get }
+
+    // MARK: Status
+
+    var state: ServingState { get }
+    /// The age of the oldest transaction that the database has not applied; nil if unknown.
+    var lagSeconds: Double? { get }
+    var status: NodeStatus.Database { get }
+    var health: Health { get }
+    /// Nil while the database is healthy.
+    var problem: MemberProblem? { get }
+    var warnings: [String] { get }
+    var details: BackendDetails { get }
+    /// The server variables that affect query results; nil until the database has been probed.
+    var resultSettings: ResultSettings? { get }
+
+    // MARK: Other members
+
+    func fill(_ report: inout PeerReport)
+    /// Answers a request about this node's database; nil if the backend does not support it.
+    func answer(_ request: PeerRequest) async -> PeerAnswer?
+    /// Starts sending a copy of the database to the member `id`.
+    func openCopy(for id: String) -> CopyStream
+    var tunnelTarget: TunnelTarget { get }
+
+    // MARK: Clients
+
+    /// The agent's own login; nil while no server is usable.
+    var administration: SQLConfiguration? { get }
+    /// Where this host's proxy sends writes; nil while the database takes none.
+    var writableAddress: BackendAddress? { get }
+    /// Where this host's proxy may send reads; nil unless the database is a running replica.
+    var readableAddress: (address: BackendAddress, secondsBehind: Int)? { get }
+    /// The state that standalone proxies route by. Unlike ``state``, it ignores repairs in progress.
+    var routingState: ServingState { get }
+    /// Until when the proxy may send commands to the primary; nil if there is no such limit.
+    var leaseExpiry: ClusterCore.Instant? { get }
+    /// The GTID domains that arrive here asynchronously; nil if commits wait for a quorum.
+    var remoteDomains: Set<UInt32>? { get }
+
+    // MARK: Jobs and repairs
+
+    /// The latest export of transactions that this database has and the log lacks.
+    var orphans: OrphanExport? { get }
+    /// A forced recovery is discarding the tail of this node's log, which is saved in `export`.
+    func logAbandoned(_ export: OrphanExport)
+    var comparison: (any RowComparison)? { get }
+    var jobDatabase: (any JobDatabase)? { get }
+    var serverRepair: (any ServerRepair)? { get }
+    var siteRepair: (any SiteRepair)? { get }
+}
+
+/// The fixed properties of a kind of backend on which shared code depends.
+package struct BackendTraits: Sendable {
+    /// The database keeps taking writes while its agent restarts, so an agent's exit causes no failover.
+    package var outlivesAgent = false
+    /// A member that falls behind the log's retention is rebuilt automatically, so the log need not wait for it.
+    package var rebuildsAutomatically = true
+    /// The interval of scheduled verifications; 0 if there are none.
+    package var verifyHours = 0
+    /// Why the HTTP API and standalone proxies cannot use this database; nil if they can.
+    package var gatewayRefusal: (write: String, read: String)?
+
+    package init() {}
+}
+
+/// The parts of `/status` and `/metrics` that only some backends fill in.
+package struct BackendDetails: Sendable {
+    /// Whether a commit has completed without its quorum.
+    package var isGuaranteeBroken = false
+    /// How long writes have waited for a global lock.
+    package var lockedSeconds = 0
+    /// Whether the server has reached `max_connections`.
+    package var refusesClients = false
+    /// Whether some writes of this site do not reach the other sites.
+    package var missesWrites = false
+    package var bridge: BridgeStatus?
+    package var endpoints: [EndpointHealth] = []
+
+    package init() {}
+}
+
+/// Why a member is unhealthy, what the agent is doing about it, and what an administrator can do.
+package struct MemberProblem {
+    package var reason: String
+    package var action: String?
+    package var advice: String?
+    package var refusesClients: Bool?
+
+    package init(reason: String, action: String? = nil, advice: String? = nil, refusesClients: Bool? = nil) {
+        self.reason = reason
+        self.action = action
+        self.advice = advice
+        self.refusesClients = refusesClients
+    }
+
+    /// The problem of a member whose disk hangs or fails, or whose commits are stalled.
+    package init(stall: String, leads: Bool) {
+        self.init(
+            reason: stall, action: leads ? "handing leadership on as soon as another member can take it" : nil,
+            advice: "check that host's storage and its kernel log (dmesg)")
+    }
+}
+
+extension DatabaseBackend {
+    package var traits: BackendTraits { BackendTraits() }
+    package func prepareToStop() async {}
+
+    package var isPrimary: Bool { state == .primary }
+    package func prepareHandover() async {}
+    package func switchover(_ request: SwitchoverRequest) async throws(AdministrationError) -> SwitchoverResult? {
+        if request.force == true { throw .refused(reason: "only a site of a Galera bridge can take over by force") }
+        return nil
+    }
+    package func obstacle(toRemoving id: String) -> String? { nil }
+    package var roleChangeObstacle: String? { nil }
+
+    package var lagSeconds: Double? { 0 }
+    package var status: NodeStatus.Database {
+        .init(mode: "none", state: state.rawValue, endpoint: nil, gtid: nil, writable: false)
+    }
+    package var health: Health { .ok }
+    package var problem: MemberProblem? { environment.logDisk.fault.map { MemberProblem(stall: $0, leads: false) } }
+    package var warnings: [String] { [] }
+    package var details: BackendDetails { BackendDetails() }
+    package var resultSettings: ResultSettings? { nil }
+
+    package func fill(_ report: inout PeerReport) {}
+    package func answer(_ request: PeerRequest) async -> PeerAnswer? { nil }
+    package func openCopy(for id: String) -> CopyStream { .refused("\(identity.nodeID) has no database to copy") }
+    package var tunnelTarget: TunnelTarget { .refused("\(identity.nodeID) has no database of its own") }
+
+    package var administration: SQLConfiguration? { nil }
+    package var writableAddress: BackendAddress? { nil }
+    package var readableAddress: (address: BackendAddress, secondsBehind: Int)? { nil }
+    package var routingState: ServingState { state }
+    package var leaseExpiry: ClusterCore.Instant? { nil }
+    package var remoteDomains: Set<UInt32>? { nil }
+
+    package var orphans: OrphanExport? { nil }
+    package func logAbandoned(_ export: OrphanExport) {}
+    package var comparison: (any RowComparison)? { nil }
+    package var jobDatabase: (any JobDatabase)? { nil }
+    package var serverRepair: (any ServerRepair)? { nil }
+    package var siteRepair: (any SiteRepair)? { nil }
+}

@@ -1,0 +1,40 @@
+import MariaDBClient
+
+/// Controls MariaDB's event scheduler. Scheduled events run on the primary only.
+package enum EventScheduler {
+    package static func switchEvents(on: Bool, _ session: SQLSession) throws(SQLError) {
+        do throws(SQLError) { try session.query("SET GLOBAL event_scheduler = \(on ? "ON" : "OFF")") } catch {
+            // The option file says DISABLED: nobody can switch it on, and it is off.
+            if error.errno != Self.optionPreventsStatement { throw error }
+        }
+    }
+
+    private static let optionPreventsStatement: UInt32 = 1290
+
+    /// - Parameter isWanted: Asked about `schema.name`, and its status.
+    /// - Returns: What does not run here, and why.
+    package static func enableEvents(
+        _ session: SQLSession, where isWanted: (String, String) -> Bool
+    ) throws(SQLError) -> [String] {
+        let events = try session.query("SELECT db, name, definer, status FROM mysql.event").rows
+        var failures: [String] = []
+        for event in events {
+            guard let schema = event[0], let name = event[1], let definer = event[2], let status = event[3],
+                let at = definer.lastIndex(of: "@"), isWanted("\(schema).\(name)", status)
+            else { continue }
+            // Whoever alters an event becomes its definer, unless the statement names one.
+            let host = definer[definer.index(after: at)...]
+            let account = SQLSession.quoted(definer[..<at]) + "@" + SQLSession.quoted(host)
+            do throws(SQLError) {
+                let event = SQLSession.quoted(schema) + "." + SQLSession.quoted(name)
+                try session.query("ALTER DEFINER = \(account) EVENT \(event) ENABLE")
+            } catch {
+                failures.append(
+                    "the event \(schema).\(name) does not run on this leader: \(error.message). Run ALTER EVENT … ENABLE"
+                )
+            }
+        }
+        return failures
+    }
+
+}

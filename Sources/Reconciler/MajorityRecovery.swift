@@ -1,0 +1,130 @@
+import APIModel
+import ClusterCore
+import Config
+import Foundation
+import Logging
+import NIOCore
+import Platform
+import ReplicatedLog
+import Replication
+
+/// Going on without a majority, when most hosts are lost. Confirmed writes that only they had are missing then, so a person has to say
+/// that they are lost: a cut line looks the same.
+@NodeLoop
+package final class MajorityRecovery: NodeComponent {
+    package let environment: NodeEnvironment
+
+    private let consensus: Consensus
+
+    package init(_ consensus: Consensus) {
+        environment = consensus.environment
+        self.consensus = consensus
+    }
+
+    package func recover(_ request: RecoveryRequest) async throws(AdministrationError) -> RecoveryPlan {
+        await cluster.awaitFirstReports()
+        if let site = request.site {
+            guard site == configuration.node.site else {
+                throw .refused(
+                    reason:
+                        "this host belongs to \(siteName(configuration.node.site)). Run the command on a host of \(siteName(site))"
+                )
+            }
+            if let ahead = cluster.memberAhead(among: cluster.membership.hosts(at: site)) {
+                return try await recover(request, at: ahead)
+            }
+        }
+        let plan = try recoveryPlan(forSite: request.site != nil)
+        if request.dryRun == true { return plan }
+        let lost = Set(request.site == nil ? request.lost ?? [] : plan.absent.map(\.id))
+        let silent = Set(plan.absent.filter(\.role.votes).map(\.id))
+        if let wrong = lost.subtracting(plan.absent.map(\.id)).first {
+            let answers = plan.present.contains(wrong)
+            throw .refused(reason: answers ? "\(wrong) answers, so it is not lost" : "there is no member \(wrong)")
+        }
+        guard silent.isSubset(of: lost) else {
+            let missing = silent.subtracting(lost).sorted().joined(separator: ", ")
+            throw .refused(
+                reason: "\(missing) may still run and take writes. If the host is really lost, name it too: --lost "
+                    + silent.sorted().joined(separator: ","))
+        }
+        try becomeCluster(lost: lost.sorted(), site: request.site)
+        return plan
+    }
+
+    private func recover(
+        _ request: RecoveryRequest, at member: Member
+    ) async throws(AdministrationError) -> RecoveryPlan {
+        let client = peers.client
+        switch await client.ask(.recover(id: identity.nodeID, request), member.address) {
+        case .success(.recovery(let plan)): return plan
+        case .success(.refused(let reason)): throw .refused(reason: "\(member.id): \(reason)")
+        case let answer:
+            throw .unavailable(reason: "\(member.id), which has more of the log, says: \(answer)", retryAfterSeconds: 1)
+        }
+    }
+
+    private func recoveryPlan(forSite: Bool) throws(AdministrationError) -> RecoveryPlan {
+        guard !cluster.isInBridge else {
+            throw .refused(reason: "a site of a Galera bridge takes over by: wolfscale switchover --force")
+        }
+        guard configuration.node.role.hasDatabase else {
+            throw .refused(reason: "this node has no database; run the command on one that has")
+        }
+        guard cluster.divergedAt == nil else {
+            throw .refused(reason: "this node's log differs from the cluster's; run the command on another member")
+        }
+        let others = cluster.membership.members.filter { $0.number != identity.number }.sorted { $0.id < $1.id }
+        let present = others.filter { cluster.recentReport(of: $0.number) != nil }
+        let answering = present.filter(\.role.votes).count + (cluster.ownRole?.votes == true ? 1 : 0)
+        if answering >= cluster.membership.quorum, cluster.blocksTakeover(cluster.answeringMembers.contains) {
+            throw .refused(
+                reason: "a majority of the voters answers, so nothing has to be given up. Remove lost members by: "
+                    + "wolfscale members remove NODE")
+        }
+        // A witness votes, so it nearly always has more than a site that stands by. It exports that.
+        if let ahead = cluster.memberAhead(among: others.filter { !forSite || $0.role.hasDatabase }) {
+            throw .refused(
+                reason: ahead.role.hasDatabase
+                    ? "\(ahead.id) has more of the log than this node; run the command there"
+                    : "the witness \(ahead.id) has more of the log than this node, and no database. If no other member can be brought "
+                        + "back, stop its agent and name it as lost")
+        }
+        let (gtid, time) = lastTransaction()
+        return RecoveryPlan(
+            node: identity.nodeID, lastLSN: cluster.last, gtid: gtid, lastWrittenAt: time,
+            absent: others.filter { other in !present.contains { $0.number == other.number } }.map { member in
+                let report = cluster.reports[member.number]
+                return RecoveryPlan.Absent(
+                    id: member.id, role: member.role, lastLSN: report?.content.last,
+                    silentForSeconds: report.map { clock.now.duration(since: $0.at) / .seconds(1) })
+            }, present: present.map(\.id))
+    }
+
+    private func lastTransaction() -> (gtid: String, time: String?) {
+        let log = cluster.log
+        do {
+            let gtid = try log.state(through: log.last).position.description
+            let header = log.last >= log.first ? try log.headers(from: log.last, limit: 1).last : nil
+            let time = header?.appendedMs.map { Date(timeIntervalSince1970: Double($0) / 1_000).formatted(.iso8601) }
+            return (gtid, time)
+        } catch { return ("", nil) }
+    }
+
+    /// This node is the only voter from now on, in a later era of terms. The others learn from it, and vote again once they have caught
+    /// up. One that comes back with writes of its own stops taking more, and keeps them until a person has looked.
+    ///
+    /// - Parameter site: the primary one from now on. If its members only followed before, they vote, too.
+    private func becomeCluster(lost: [String], site: String?) throws(AdministrationError) {
+        let text =
+            "recovered without \(lost.joined(separator: ", ")): this node's data is the cluster's, through entry \(cluster.last)"
+        logger.critical("\(text)")
+        history.record("recovery", text)
+        do {
+            var membership = cluster.membership.recovered(by: identity.number, site: site)
+            // A person has decided, and the witness may be lost, too. It is named again when it has caught up.
+            membership.arbiter = nil
+            try consensus.forceMembership(membership)
+        } catch { throw .unavailable(reason: "\(error)", retryAfterSeconds: 1) }
+    }
+}

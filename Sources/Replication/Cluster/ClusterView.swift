@@ -1,0 +1,213 @@
+import ClusterCore
+import Foundation
+import NIOPosix
+import Platform
+import ReplicatedLog
+
+/// A change in the cluster, as this node sees it.
+package enum ClusterEvent {
+    /// Raft's timer has fired.
+    case tick
+    case committed(through: LSN)
+    case raft(RaftNotice)
+    case report(from: NodeNumber)
+    case pauseChanged
+    /// The database that takes writes or reads may have changed.
+    case routingChanged
+}
+
+/// A live, read-only view of the cluster, and the stream of its events. Only the `Replication` module can change it.
+///
+/// The properties that mirror `Raft` are documented there.
+@NodeLoop
+package final class ClusterView: @NodeLoop RaftState {
+    /// The latest report of each other member, however old.
+    package internal(set) var reports: [NodeNumber: ReceivedReport] = [:]
+    /// When each member last reported. Unlike the report, this is kept when the member's agent exits.
+    package internal(set) var lastHeard: [NodeNumber: ClusterCore.Instant] = [:]
+    package internal(set) var pause = Pause()
+    /// Whether an administrator has paused automatic repairs.
+    package var isPaused: Bool { pause.isActive(at: clock.date) }
+    /// Whether this agent is shutting down.
+    package internal(set) var isStopping = false
+    /// Whether this node refuses log entries because its disk is full.
+    var isDiskFull = false
+    weak var localMember: (any LocalMember)?
+    /// When this node started to receive reports.
+    var listeningSince = ClusterCore.Instant.zero
+
+    let clock: any NodeClock
+    let threads: NIOThreadPool
+    var appendTime = AppendTimeLookup()
+    let replica: ReplicatedLog
+    private var subscribers: [@NodeLoop (ClusterEvent) -> Void] = []
+
+    init(_ replica: ReplicatedLog, clock: any NodeClock, threads: NIOThreadPool) {
+        self.replica = replica
+        self.clock = clock
+        self.threads = threads
+    }
+
+    // MARK: Events
+
+    /// Subscribers are called synchronously, in the order in which they subscribed. They run on the commit path.
+    package func subscribe(_ handler: @escaping @NodeLoop (ClusterEvent) -> Void) { subscribers.append(handler) }
+    package func routingChanged() { publish(.routingChanged) }
+    func publish(_ event: ClusterEvent) { for handler in subscribers { handler(event) } }
+
+    // MARK: Leadership
+
+    private var raft: Raft { replica.raft }
+
+    package var node: NodeNumber { raft.node }
+    package var role: RaftRole { raft.role }
+    package var term: Term { raft.term }
+    package var leadingTerm: Term? { raft.leadingTerm }
+    package var leader: NodeNumber? { raft.leader }
+    package var votedFor: NodeNumber? { raft.votedFor }
+    package var mayLead: Bool { raft.mayLead }
+    package var isSettled: Bool { raft.isSettled }
+    package var noOpCommitted: Bool { raft.noOpCommitted }
+    package var transferTarget: NodeNumber? { raft.transferTarget }
+    package var leaderKnownUntil: ClusterCore.Instant? { raft.leaderKnownUntil }
+    package var quorumContact: ClusterCore.Instant? { raft.quorumContact }
+    var isQuorumReachable: Bool { raft.quorumReachable(clock.now) }
+    package var isLeader: Bool { raft.role == .leader }
+    package var leaderMember: Member? { leader.flatMap { knownMembership[$0] } }
+    package var leadership: LeadershipView { raft.leadershipView(isStopping: isStopping) }
+    /// Whether this node leads, and no other can have been elected yet.
+    package var holdsLease: Bool { isLeader && leaderKnownUntil.map { clock.now < $0 } == true }
+    /// Whether commits may be acknowledged to clients.
+    package var mayConfirm: Bool { confirmingTerm(clock.now) != nil }
+
+    /// The term in which this node may acknowledge commits. Nil after a failed log write, whatever Raft's state is.
+    func confirmingTerm(_ now: ClusterCore.Instant) -> Term? {
+        replica.failure == nil && raft.mayConfirm(now) ? raft.leadingTerm : nil
+    }
+
+    // MARK: The log
+
+    package var log: Log { replica.entries }
+    package var last: LSN { raft.last }
+    package var durable: LSN { raft.durable }
+    package var committed: LSN { raft.committed }
+    package var divergedAt: LSN? { raft.divergedAt }
+    package var completeAsOf: ClusterCore.Instant? { raft.completeAsOf }
+    package var lastTerm: Term { raft.log.lastTerm }
+    package func term(at lsn: LSN) -> Term? { raft.log.term(at: lsn) }
+
+    /// The first entry after the latest forced recovery; nil if there was none.
+    var eraStart: LSN? { term.era > 0 ? raft.log.runs.first { $0.term.era == term.era }?.first : nil }
+
+    /// The GTID position of the log at `lsn`.
+    package func position(through lsn: LSN) async throws -> GTIDPosition {
+        try await threads.runIfActive { [log] in try log.state(through: lsn).position }
+    }
+
+    // MARK: Members
+
+    package var membership: Membership { raft.membership }
+    package var membershipLSN: LSN { raft.membershipLSN }
+    package var membershipRecords: [MembershipRecord] { raft.membershipRecords }
+    package var ownRole: Role? { raft.ownRole }
+    package var peers: [PeerProgress] { raft.peers }
+    /// The newest membership known here, which a peer may have sent ahead of the log.
+    package var knownMembership: Membership { replica.membership }
+    package var others: [Member] { membership.members.filter { $0.number != node } }
+    package var isOnlyDatabase: Bool { membership.members.count(where: \.role.hasDatabase) == 1 }
+    /// Whether any member serves a Galera cluster. This is true on a bridge's witness too.
+    package var isInBridge: Bool { membership.members.contains { $0.galera != nil } }
+    package func progress(of peer: NodeNumber) -> PeerProgress? { raft.progress(of: peer) }
+    package func isSilent(_ peer: NodeNumber) -> Bool { raft.isSilent(peer, clock.now) }
+    package func blocksTakeover(_ isAmong: (NodeNumber) -> Bool) -> Bool { raft.blocksTakeover(isAmong) }
+
+    /// The followers that need entries which the leader's log no longer has. Empty unless this node leads.
+    package var leftBehind: [NodeNumber] { peers.filter { $0.state == .needsProvision }.map(\.peer) }
+
+    /// Whether the leader reports that its log no longer has the entries that this node needs.
+    package var isLeftBehind: Bool { leader.flatMap { reports[$0]?.content.leftBehind?.contains(node) } ?? false }
+
+    // MARK: Reports
+
+    package func recentReport(of peer: NodeNumber) -> PeerReport? { reports[peer]?.recent(clock.now) }
+
+    /// Like ``recentReport(of:)``, but also for this node.
+    package func report(of member: NodeNumber) -> PeerReport? {
+        member == node ? localMember?.ownReport : recentReport(of: member)
+    }
+
+    /// The time since the last report of `peer`; nil if it has sent none.
+    package func timeSinceContact(with peer: NodeNumber) -> Duration? { lastHeard[peer].map { clock.now - $0 } }
+
+    /// This node, and the members that have reported recently.
+    package var answeringMembers: Set<NodeNumber> {
+        Set(reports.keys.filter { recentReport(of: $0) != nil }).union([node])
+    }
+
+    /// A node that has just started has no reports yet. Call this before treating a silent member as offline.
+    package func awaitFirstReports() async {
+        _ = try? await clock.wait(upTo: listeningSince + ReceivedReport.lifetime - clock.now) {
+            others.allSatisfy { lastHeard[$0.number] != nil }
+        }
+    }
+
+    /// The online member with the most up-to-date log, if that is ahead of this node's.
+    package func memberAhead(among members: [Member]) -> Member? {
+        var best = (member: nil as Member?, end: (lastTerm, last))
+        for member in members {
+            guard let report = recentReport(of: member.number), let term = report.lastTerm else { continue }
+            if (term, report.last) > best.end { best = (member, (term, report.last)) }
+        }
+        return best.member
+    }
+
+    /// Ranks the other members as successors of this node.
+    package var succession: Succession {
+        Succession(
+            self,
+            reports: reports.mapValues {
+                .init(
+                    database: $0.content.database, applied: $0.content.applied, isRecent: $0.recent(clock.now) != nil,
+                    lagSeconds: $0.content.lagSeconds)
+            })
+    }
+
+    /// The site of a bridge that takes the writes, or did so last, unless that is this one.
+    package var sourceSite: Member? {
+        otherSites.first { $0.number == leader } ?? otherSites.first(where: \.role.votes) ?? otherSites.first
+    }
+
+    /// The other members that have a database. In a bridge, each of them is a site.
+    package var otherSites: [Member] { others.filter { ($0.promoteTo ?? $0.role).hasDatabase } }
+}
+
+/// The last answer to the question when the first transaction after an entry was appended.
+struct AppendTimeLookup {
+    var found: (after: LSN, appendedMs: UInt64?, at: ClusterCore.Instant)?
+    var isInFlight = false
+}
+
+extension ClusterView {
+    /// Seconds since the leader appended the first committed transaction after `lsn`; nil if there is none, or its time is unknown.
+    ///
+    /// This compares the clocks of two hosts, and the log is read in the background, so it suits a lag of many seconds only.
+    package func ageOfTransaction(after lsn: LSN) -> Double? {
+        guard lsn < raft.committed else { return nil }
+        if appendTime.found?.after != lsn || appendTime.found?.appendedMs == nil { lookUpAppendTime(after: lsn) }
+        guard let found = appendTime.found, found.after == lsn || clock.now - found.at < .seconds(2),
+            let appendedMs = found.appendedMs
+        else { return nil }
+        return max(0, clock.date.timeIntervalSince1970 - Double(appendedMs) / 1_000)
+    }
+
+    private func lookUpAppendTime(after lsn: LSN) {
+        guard !appendTime.isInFlight else { return }
+        appendTime.isInFlight = true
+        let (log, committed) = (log, raft.committed)
+        Task {
+            let headers = try? await threads.runIfActive { try log.headers(from: max(lsn.next, log.first), limit: 16) }
+            let first = headers?.first { $0.kind != .noOp && $0.kind != .membership && $0.first <= committed }
+            appendTime = AppendTimeLookup(found: (lsn, first?.appendedMs, clock.now))
+        }
+    }
+}

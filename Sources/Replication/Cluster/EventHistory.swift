@@ -1,0 +1,74 @@
+import Dispatch
+import Foundation
+import Logging
+import Platform
+
+/// Writes to the ``StateStore``, in order and on a thread of its own: a slow disk must not hold up heartbeats and commits.
+@NodeLoop
+package final class EventHistory {
+    package let store: StateStore
+    private let cluster: ClusterView?
+    private let logger: Logger
+    private let queue = DispatchQueue(label: "history")
+    private var pending = 0
+    /// The newest events, oldest first.
+    package private(set) var recent: [Event] = []
+
+    private static let recentMax = 50
+    /// While the disk stands still, more are dropped.
+    private static let pendingMax = 10_000
+
+    init(_ store: StateStore, cluster: ClusterView? = nil, logger: Logger) {
+        self.cluster = cluster
+        self.store = store
+        self.logger = logger
+        recent = read(last: Self.recentMax)
+    }
+
+    /// Records who did what, or was refused. The closure may be called from any thread.
+    package nonisolated var accessLog: @Sendable (String) -> Void {
+        { line in NodeLoop.enqueue { self.record("access", line) } }
+    }
+
+    package func record(_ kind: String, _ reason: String, at time: Date? = nil) {
+        guard let cluster else { return }
+        let event = Event(
+            time: time ?? cluster.clock.date, kind: kind, reason: reason, term: cluster.term, lsn: cluster.committed)
+        recent = recent.suffix(Self.recentMax - 1) + [event]
+        later { try $0.record(event) }
+    }
+
+    /// After all that was asked for before.
+    package func later(_ write: @escaping @Sendable (StateStore) throws -> Void) {
+        guard pending < Self.pendingMax else { return }
+        pending += 1
+        queue.async { [self] in
+            do { try write(store) } catch { warnOfDisk(error) }
+            NodeLoop.enqueue { self.pending -= 1 }
+        }
+    }
+
+    /// Returns when all earlier writes are done.
+    package func drain() async { await withCheckedContinuation { done in queue.async { done.resume() } } }
+
+    /// Blocks until everything is written.
+    package func flush() { queue.sync {} }
+
+    /// Oldest first.
+    package nonisolated func events(last count: Int) async -> [Event] {
+        await withCheckedContinuation { answer in queue.async { answer.resume(returning: self.read(last: count)) } }
+    }
+
+    private nonisolated func read(last count: Int) -> [Event] {
+        do { return try store.events(last: count) } catch {
+            logger.warning("cannot read the event history", metadata: ["error": "\(error)"])
+            return []
+        }
+    }
+
+    package nonisolated func warnOfDisk(_ error: any Error) {
+        logger.warning(
+            "the agent cannot save its state in \(store.path): free some space there, or check the disk",
+            metadata: ["error": "\(error)"])
+    }
+}

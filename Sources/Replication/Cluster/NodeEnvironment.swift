@@ -1,0 +1,60 @@
+import ClusterCore
+import Config
+import Jobs
+import Logging
+import NIOPosix
+import Platform
+import ReplicatedLog
+
+/// The immutable dependencies that all components of a node share.
+///
+/// Nothing here can change Raft's state. The few components that do so are given ``Consensus`` as well.
+@NodeLoop
+package final class NodeEnvironment {
+    package let configuration: Configuration
+    package nonisolated let identity: Identity
+    package let logger: Logger
+    package let clock: any NodeClock
+    /// The pool for blocking work, such as file I/O.
+    package let threads: NIOThreadPool
+    package let cluster: ClusterView
+    package let peers: PeerMessenger
+    package let history: EventHistory
+    package let jobs: JobRunner
+    package let logDisk: DiskWatch
+
+    package init(
+        configuration: Configuration, identity: Identity, replica: ReplicatedLog, store: StateStore,
+        transport: any PeerTransport, clock: any NodeClock, threads: NIOThreadPool, logger: Logger
+    ) {
+        self.configuration = configuration
+        self.identity = identity
+        self.logger = logger
+        self.clock = clock
+        self.threads = threads
+        cluster = ClusterView(replica, clock: clock, threads: threads)
+        history = EventHistory(store, cluster: cluster, logger: logger)
+        peers = PeerMessenger(cluster, transport: transport, history: history, logger: logger)
+        jobs = JobRunner(clock: clock, logger: logger)
+        logDisk = DiskWatch(
+            directory: configuration.node.dataDirectory + "/wal", limit: configuration.stallLimit, logger: logger)
+    }
+}
+
+/// Gives a component short names for its ``NodeEnvironment``.
+@NodeLoop
+package protocol NodeComponent: AnyObject, Sendable {
+    var environment: NodeEnvironment { get }
+}
+
+extension NodeComponent {
+    package var configuration: Configuration { environment.configuration }
+    package var identity: Identity { environment.identity }
+    package var logger: Logger { environment.logger }
+    package var clock: any NodeClock { environment.clock }
+    package var threads: NIOThreadPool { environment.threads }
+    package var cluster: ClusterView { environment.cluster }
+    package var peers: PeerMessenger { environment.peers }
+    package var history: EventHistory { environment.history }
+    package var jobs: JobRunner { environment.jobs }
+}

@@ -1,0 +1,140 @@
+import APIModel
+import ClusterCore
+import Foundation
+import Logging
+import NIOCore
+import Platform
+import ReplicatedLog
+import WANLink
+
+/// This node as the other members see it: the source of its reports, and the handler of their requests.
+@NodeLoop
+package protocol LocalMember: AnyObject, Sendable {
+    var ownReport: PeerReport { get }
+    /// The value of ``PeerReport/apiKey`` in the report that goes to `member`.
+    func apiKey(for member: NodeNumber) -> String
+    func answer(_ request: PeerRequest) async -> PeerAnswer
+}
+
+/// Exchanges reports and requests with the other members, and keeps their reports in the ``ClusterView``.
+@NodeLoop
+package final class PeerMessenger {
+    package let transport: any PeerTransport
+    package let client: MemberClient
+    private let cluster: ClusterView
+    private let history: EventHistory
+    private let logger: Logger
+    private static let pauseKey = "pause"
+
+    init(_ cluster: ClusterView, transport: any PeerTransport, history: EventHistory, logger: Logger) {
+        self.cluster = cluster
+        self.transport = transport
+        self.history = history
+        self.logger = logger
+        client = MemberClient(network: transport, logger: logger)
+        do { cluster.pause = try history.store.load(Pause.self, Self.pauseKey) ?? Pause() } catch {
+            logger.warning("cannot read whether repairs are paused", metadata: ["error": "\(error)"])
+        }
+    }
+
+    package func linkState(of peer: NodeNumber) -> LinkState? { transport.linkState(of: peer) }
+    package func sendControl(_ message: ByteBuffer, to peer: NodeNumber) { transport.sendControl(message, to: peer) }
+
+    // MARK: Reports
+
+    /// A report with this node's replication state, to which the other components add their fields.
+    package func makeReport(applied: LSN, database: ServingState) -> PeerReport {
+        var report = PeerReport(applied: applied, last: cluster.last, database: database, mayLead: cluster.mayLead)
+        report.term = cluster.term
+        report.lastTerm = cluster.lastTerm
+        report.eraStart = cluster.eraStart
+        report.membership = cluster.replica.membershipLSN
+        report.logAgeSeconds = cluster.completeAsOf.map {
+            ((cluster.clock.now - $0) / .milliseconds(100)).rounded() / 10
+        }
+        if cluster.pause.saidAtMs > 0 { report.pause = cluster.pause }
+        if cluster.isLeader { report.leftBehind = cluster.leftBehind }
+        return report
+    }
+
+    package func sendReport() {
+        guard let local = cluster.localMember else { return }
+        var report = local.ownReport
+        do {
+            for member in cluster.others {
+                report.apiKey = local.apiKey(for: member.number)
+                sendControl(PeerMessage.encode(report: try ByteBuffer(json: report)), to: member.number)
+                // A silent member may be replying to an old address of this node.
+                if cluster.isLeader, cluster.recentReport(of: member.number) == nil {
+                    sendMembership(to: member.number, ifNewerThan: .zero)
+                }
+            }
+        } catch { logger.warning("cannot report to the other members", metadata: ["error": "\(error)"]) }
+    }
+
+    func received(_ report: PeerReport, from peer: NodeNumber) {
+        let now = cluster.clock.now
+        cluster.reports[peer] = ReceivedReport(content: report, at: now)
+        cluster.lastHeard[peer] = now
+        if let pause = report.pause { merge(pause) }
+        cluster.publish(.report(from: peer))
+        if let known = report.membership { sendMembership(to: peer, ifNewerThan: known) }
+        cluster.routingChanged()
+    }
+
+    /// A member that was offline may not know the current leader, and would refuse its connection. So every member
+    /// forwards the committed membership to peers that have an older one.
+    private func sendMembership(to peer: NodeNumber, ifNewerThan known: LSN) {
+        guard let record = cluster.replica.committedMembership, record.position.lsn > known else { return }
+        do { sendControl(PeerMessage.encode(membership: try ByteBuffer(json: record)), to: peer) } catch {
+            logger.warning("cannot send the membership to a member", metadata: ["error": "\(error)"])
+        }
+    }
+
+    // MARK: Requests
+
+    /// Sends a request to the leader, which may be this node.
+    package func askLeader(
+        _ request: PeerRequest, within limit: Duration = .seconds(15)
+    ) async -> Result<PeerAnswer, any Error> {
+        guard let leader = cluster.leaderMember else {
+            return .failure(AgentError("the cluster has no leader at the moment"))
+        }
+        if leader.number == cluster.node, let local = cluster.localMember {
+            return .success(await local.answer(request))
+        }
+        return await client.ask(request, leader.address, within: limit)
+    }
+
+    /// Finds the leader through the other members. A node whose address has changed receives no heartbeats.
+    func findAndAskLeader(_ request: PeerRequest) async -> Result<PeerAnswer, any Error> {
+        for member in cluster.others where cluster.leaderMember == nil {
+            switch await client.ask(request, member.address) {
+            case .success(.askLeader(let address)): return await client.ask(request, address)
+            case .success(.tryLater), .failure: continue
+            case let answer: return answer
+            }
+        }
+        return await askLeader(request)
+    }
+
+    // MARK: Maintenance mode
+
+    /// Pauses automatic repairs in the whole cluster. Zero seconds resumes them.
+    package func setPause(seconds: Int) -> PauseResult {
+        let now = Int64(cluster.clock.date.timeIntervalSince1970 * 1_000)
+        merge(Pause(saidAtMs: max(now, cluster.pause.saidAtMs + 1), untilMs: now + Int64(seconds) * 1_000))
+        sendReport()
+        return PauseResult(pausedUntil: cluster.isPaused ? cluster.pause.until : nil)
+    }
+
+    private func merge(_ pause: Pause) {
+        guard pause.saidAtMs > cluster.pause.saidAtMs else { return }
+        cluster.pause = pause
+        cluster.publish(.pauseChanged)
+        let text = cluster.isPaused ? "repairs are paused until \(pause.until)" : "repairs are no longer paused"
+        logger.notice("\(text)")
+        history.record("pause", text)
+        history.later { [key = Self.pauseKey] in try $0.save(pause, as: key) }
+    }
+}

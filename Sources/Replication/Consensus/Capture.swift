@@ -1,0 +1,134 @@
+import ClusterCore
+import MariaDBWire
+import Platform
+import Probes
+
+/// Where a transaction enters: reads the primary's binlog as its semi-synchronous replica, proposes each transaction to the
+/// log *before* the server commits it, and acknowledges it when its LSN is committed. ``CommitGate`` decides both. (I1)
+@NodeLoop
+package final class Capture: TransactionSource {
+    package let intake: LogIntake
+    /// Hears what concerns the database's role: its ``DatabaseDriver``.
+    package var onEvent: (@NodeLoop (DatabaseEvent) -> Void)?
+    /// Makes durable what the server has written for DDL statements. It runs before such a statement is proposed, so at
+    /// least this database has the files of every statement in the log, whenever the power fails. (I20)
+    package var beforeDDL: (@NodeLoop () async throws -> Void)?
+    /// The transactions that wait for ``beforeDDL``.
+    private var deferred: (transactions: [CapturedTransaction], task: Task<Void, Never>)?
+    /// Changes with whatever transaction the server sends, and with each connection.
+    package private(set) var arrivals: UInt64 = 0
+
+    package init(consensus: Consensus, batchEntriesMax: Int) {
+        intake = LogIntake(consensus, holdsCommits: true, batchEntriesMax: batchEntriesMax)
+        intake.onTransactions = { [weak self] in try self?.captured($0) }
+        // Leadership may have ended under us: what waits keeps waiting, and the database role fences the server.
+        intake.onEnd = { [weak self] in
+            self?.dropDeferred()
+            self?.onEvent?(.captureLost(reason: $0))
+        }
+    }
+
+    package var isAttached: Bool { intake.source != nil }
+    /// The last transaction captured; everything through it is in the log.
+    package var capturedPosition: GTIDPosition { intake.gate.logged }
+    package var isIdle: Bool { intake.gate.isIdle && deferred == nil }
+    /// Whether commits wait on purpose.
+    package var isHeld: Bool { intake.gate.isHeld }
+    /// How often the server has said, on this connection, that it has nothing more to send.
+    package var heartbeats: UInt64 { intake.source?.heartbeats ?? 0 }
+    /// The transactions that wait for their quorum, as `0-1-5 to 0-1-9`; empty when there are none.
+    package var awaitingGTIDs: String {
+        guard let (first, last) = intake.gate.waitingGTIDs else { return "" }
+        return first == last ? "\(first)" : "\(first) to \(last)"
+    }
+    /// What is captured and waits for its quorum.
+    package var waitingCount: Int { intake.gate.waitingCount }
+    package var waitingBytes: Int { intake.gate.waitingBytes }
+    package var onDefinition: (@NodeLoop (LoggedDefinition) -> Void)? {
+        get { intake.onDefinition }
+        set { intake.onDefinition = newValue }
+    }
+
+    /// Connects at the quorum-committed GTID: the start of a dump is taken by the server as an ACK of everything before it. (I7)
+    ///
+    /// - Parameter committed: the last committed transaction of a server that an earlier process of this agent left waiting.
+    /// - Parameter logged: the GTID position at the end of the log.
+    package func attach(_ configuration: BinlogSource.Configuration, committed: SourcePosition?, logged: GTIDPosition)
+        async throws
+    {
+        dropDeferred()
+        try await intake.attach(configuration, logged: logged, acknowledging: committed)
+        arrivals += 1
+    }
+
+    /// Ends the capture of a server that is a primary no more.
+    package func detach() {
+        dropDeferred()
+        intake.detach()
+    }
+
+    /// Takes nothing more in, until it is attached again.
+    package func disconnect() {
+        dropDeferred()
+        intake.disconnect()
+    }
+
+    private func captured(_ transactions: [CapturedTransaction]) throws {
+        arrivals += 1
+        if deferred != nil {
+            deferred?.transactions += transactions
+        } else if let beforeDDL, transactions.contains(where: \.isDDL) {
+            hold(.schemaFiles, true)
+            deferred = (transactions, Task { await takeDeferred(after: beforeDDL) })
+        } else {
+            try take(transactions)
+        }
+    }
+
+    private func takeDeferred(after sync: @NodeLoop () async throws -> Void) async {
+        let count = deferred?.transactions.count ?? 0
+        var failure: (any Error)?
+        do { try await sync() } catch { failure = error }
+        guard !Task.isCancelled, let transactions = deferred?.transactions else { return }
+        dropDeferred()
+        do {
+            if let failure { throw failure }
+            try take(Array(transactions.prefix(count)))
+            // These may have written their files after the sync had begun.
+            if transactions.count > count, isAttached { try captured(Array(transactions.dropFirst(count))) }
+        } catch { intake.end("a DDL statement can't be proposed: \(error)") }
+    }
+
+    private func dropDeferred() {
+        guard let task = deferred?.task else { return }
+        task.cancel()
+        deferred = nil
+        hold(.schemaFiles, false)
+    }
+
+    private func take(_ transactions: [CapturedTransaction]) throws {
+        for transaction in transactions {
+            switch try intake.take(transaction) {
+            case .gather, .skip, .proposeFirst: break
+            case .reportIncident:
+                onEvent?(
+                    .guaranteeBroken(
+                        reason: "only this member has some changes that \(transaction.gtid) made to tables outside "
+                            + "InnoDB: the server could not write them to its binary log. Replace the others by "
+                            + "copies of it"))
+            case .end(let reason):
+                disconnect()
+                onEvent?(.serverLost(reason: reason))
+                return
+            }
+        }
+        try intake.propose()
+        intake.applyBackpressure()
+    }
+
+    /// More of the log is on this node's disk.
+    package func logSynced() { if intake.gate.hasBacklog { intake.applyBackpressure() } }
+
+    /// Stops or goes on reading from the server; its commits wait meanwhile.
+    package func hold(_ hold: CommitGate.Holds, _ isOn: Bool) { intake.hold(hold, isOn) }
+}

@@ -1,0 +1,251 @@
+import ClusterCore
+import Config
+import Dispatch
+import Logging
+import NIOCore
+import NIOPosix
+import Platform
+import ReplicatedLog
+import WANLink
+
+/// The capture that feeds the log while this node leads.
+@NodeLoop
+package protocol TransactionSource: AnyObject, Sendable {
+    var intake: LogIntake { get }
+    /// More of the log is on this node's disk, so backpressure may end.
+    func logSynced()
+    /// Stops capturing, and forgets the commits that wait for an ACK.
+    func detach()
+}
+
+/// Connects the ``ReplicatedLog`` to the network, the clock and the disk. Each commit goes from here directly to the
+/// capture, which sends the ACK, and to the relay.
+@NodeLoop
+package final class Consensus: NodeComponent {
+    package let environment: NodeEnvironment
+    package let relay: Relay
+    package weak var source: (any TransactionSource)?
+    package private(set) lazy var members = MembershipAdministration(self)
+    package internal(set) var feeds: [NodeNumber: PeerFeed] = [:]
+
+    let replica: ReplicatedLog
+    let network: any PeerTransport
+    /// `link.compression = "lz4"`.
+    let compressesForLinks: Bool
+    /// The peers whose release can read a ``StandbyMessage``.
+    private var knowStandby: Set<NodeNumber> = []
+    private var ticker: ScheduledTimer?
+    private var commitPushArmed = false
+    private let runMetadataWrite: @Sendable (@escaping @Sendable () -> Void) -> Void
+    /// ``ClusterView/mayConfirm`` as of the last tick.
+    private var couldConfirm = false
+
+    /// - Parameters:
+    ///   - metadataQueue: Where the term, vote and membership are written. Nil writes them on the node's loop.
+    ///   - failed: Called once, when the log cannot be written any more.
+    package init(_ environment: NodeEnvironment, metadataQueue: DispatchQueue?, failed: @escaping (String) -> Void) {
+        self.environment = environment
+        replica = environment.cluster.replica
+        network = environment.peers.transport
+        compressesForLinks = environment.configuration.link.compression == .lz4
+        relay = Relay(log: replica.entries, threads: environment.threads, logger: environment.logger)
+        runMetadataWrite = { if let metadataQueue { metadataQueue.async(execute: $0) } else { $0() } }
+        replica.onFailure = { [logger] error in
+            logger.critical(
+                "cannot write the log; this agent stops. Check the disk, then start the agent again",
+                metadata: ["error": "\(error)"])
+            failed("\(error)")
+        }
+        replica.entries.notify { [weak self] notice in NodeLoop.enqueue { self?.durable(notice) } }
+    }
+
+    var raft: Raft { replica.raft }
+    /// The capture whose commits wait for a quorum; nil on a witness and on a bridge.
+    package var capture: Capture? { source as? Capture }
+    package var log: Log { replica.entries }
+
+    /// - Parameter exportAbandoned: Saves the entries from an LSN on, before a forced recovery discards them.
+    package func start(as member: any LocalMember, exportAbandoned: @escaping @NodeLoop (LSN) -> WALError?) {
+        cluster.localMember = member
+        cluster.listeningSince = clock.now
+        replica.onAbandoned = { first throws(WALError) in
+            if let error = NodeLoop.assumeIsolated({ exportAbandoned(first) }) { throw error }
+        }
+        applyMembership()
+        relay.committed(through: raft.committed)
+        ticker = clock.schedule(every: Duration(configuration.raftTickInterval)) { [weak self] in self?.tick() }
+    }
+
+    package func beginShutdown() { cluster.isStopping = true }
+
+    package func stop() {
+        ticker?.cancel()
+        replica.flushMetadata()
+    }
+
+    private func tick() {
+        handle(.tick)
+        // A new leader holds its ACKs until the old leader's lease has expired.
+        if cluster.mayConfirm != couldConfirm {
+            couldConfirm.toggle()
+            if couldConfirm { committed(through: raft.committed) }
+        }
+        cluster.publish(.tick)
+    }
+
+    private func committed(through lsn: LSN) {
+        source?.intake.committed(through: lsn)
+        relay.committed(through: lsn)
+        members.committed(through: lsn)
+        cluster.publish(.committed(through: lsn))
+    }
+
+    // MARK: In
+
+    func handle(_ event: RaftEvent) { carryOut(replica.handle(event, now: clock.now)) }
+
+    private func durable(_ notice: DurableNotice) {
+        reportQueuedBytes()
+        carryOut(replica.durable(notice, now: clock.now))
+        source?.logSynced()
+    }
+
+    package func received(control: ByteBuffer, from peer: NodeNumber) {
+        do {
+            let message = try RaftMessageCodec.decode(control).message
+            if case .standby = message {
+                knowStandby.insert(peer)
+                // With a full disk, this node neither feeds its neighbours nor is fed.
+                if cluster.isDiskFull, raft.role != .leader { return }
+            }
+            carryOut(try replica.receive(message, from: peer, now: clock.now))
+            if raft.role == .leader { pump(peer) }
+        } catch {
+            logger.warning(
+                "ignored a message that this release cannot read; run the same release on all members",
+                metadata: ["peer": "\(peer)", "error": "\(error)"])
+        }
+    }
+
+    package func received(bulk: ByteBuffer, from peer: NodeNumber) {
+        do {
+            let decoded = try RaftMessageCodec.decode(bulk)
+            var batches: [Batch] = []
+            for var bytes in decoded.batches {
+                batches.append(try Batch(parsing: &bytes, bytesMax: ReplicatedLog.batchBytesMax))
+            }
+            carryOut(try replica.receive(decoded.message, batches: batches, from: peer, now: clock.now))
+        } catch {
+            logger.warning(
+                "cannot read log entries from a member; if it runs a newer release, upgrade this agent",
+                metadata: ["peer": "\(peer)", "error": "\(error)"])
+        }
+        reportQueuedBytes()
+    }
+
+    /// Takes in a membership that a peer has sent ahead of the log, and connects to its members.
+    package func received(membership: ByteBuffer, from peer: NodeNumber) {
+        do { if replica.told(try membership.decodeJSON(MembershipRecord.self)) { applyMembership() } } catch {
+            logger.warning("cannot read a membership", metadata: ["peer": "\(peer)", "error": "\(error)"])
+        }
+    }
+
+    package func received(report bytes: ByteBuffer, from peer: NodeNumber) {
+        do {
+            let report = try bytes.decodeJSON(PeerReport.self)
+            if report.siteTakeover == nil { knowStandby.remove(peer) } else { knowStandby.insert(peer) }
+            peers.received(report, from: peer)
+        } catch { logger.debug("cannot read a report", metadata: ["peer": "\(peer)", "error": "\(error)"]) }
+    }
+
+    /// Discards the report of a peer whose agent has exited.
+    ///
+    /// - Parameter failsOver: If that peer leads, an election starts without waiting for the timeout.
+    package func agentExited(_ peer: NodeNumber, failsOver: Bool) {
+        cluster.reports[peer] = nil
+        cluster.routingChanged()
+        if failsOver { handle(.processEnded(peer)) }
+    }
+
+    /// What was received and is not on the disk yet counts against the senders' credit.
+    func reportQueuedBytes() {
+        network.setBulk(heldBytes: log.queuedBytes, obstacle: cluster.isDiskFull ? "its disk is full" : nil)
+    }
+
+    // MARK: Proposals
+
+    /// Appends entries to the log as the leader. They must fit one batch: whole transactions, or a single entry of another kind.
+    ///
+    /// - Returns: the LSN of the first entry.
+    func propose(_ entries: [Entry]) throws -> LSN {
+        let first = try replica.propose(entries)
+        // The way over the followers' disks is the longer one, so it begins first.
+        pumpAll()
+        log.wake()
+        return first
+    }
+
+    /// Puts a membership change into the log; it is in force at once and final when its LSN is committed.
+    package func propose(_ membership: Membership) throws -> LSN {
+        carryOut(try replica.propose(membership, now: clock.now))
+        return raft.membershipLSN
+    }
+
+    /// This node's log begins at `baseline`: its database is being replaced by a copy that holds everything before.
+    package func install(_ baseline: Baseline, asOf term: Term) {
+        carryOut(replica.install(baseline, asOf: term, now: clock.now))
+    }
+
+    // MARK: Out
+
+    private func carryOut(_ output: ReplicatedLog.Output) {
+        for outbound in output.messages {
+            if case .standby = outbound.message, !knowStandby.contains(outbound.to) { continue }
+            network.sendControl(PeerMessage.encode(raft: RaftMessageCodec.encode(outbound.message)), to: outbound.to)
+        }
+        for notice in output.notices { take(notice) }
+        // Clients wait for this; the followers do not.
+        if let lsn = output.committed { committed(through: lsn) }
+        for peer in output.pump { pump(peer) }
+        armCommitPush()
+        if output.hasUnwritten { log.wake() }
+        writeMetadata()
+    }
+
+    private func writeMetadata() {
+        guard let write = replica.nextMetadataWrite() else { return }
+        runMetadataWrite {
+            let result = write.run()
+            NodeLoop.enqueue { self.carryOut(self.replica.written(write, result)) }
+        }
+    }
+
+    private func armCommitPush() {
+        guard let due = raft.commitPushDue, !commitPushArmed else { return }
+        commitPushArmed = true
+        clock.schedule(at: due) { [weak self] in
+            self?.commitPushArmed = false
+            self?.handle(.tick)
+        }
+    }
+
+    private func take(_ notice: RaftNotice) {
+        if case .roleChanged(_, .leader, _, _) = notice { for peer in feeds.keys { feeds[peer]?.beginTerm() } }
+        if case .membershipChanged = notice { applyMembership() }
+        if case .membershipRolledBack = notice { applyMembership() }
+        if case .membershipCommitted(let membership, _) = notice {
+            members.removed.committed(membership, now: clock.date)
+        }
+        if case .roleChanged(.leader, _, _, _) = notice {
+            // Detach before the fence that follows: the LSNs of waiting commits may soon belong to other entries. (I1)
+            source?.detach()
+            members.leadershipLost()
+        }
+        cluster.publish(.raft(notice))
+    }
+
+    private func applyMembership() {
+        let others = replica.membership.members.filter { $0.number != raft.node }
+        network.setPeers(Dictionary(uniqueKeysWithValues: others.map { ($0.number, $0.address) }))
+    }
+}

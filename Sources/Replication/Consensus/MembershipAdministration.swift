@@ -1,0 +1,213 @@
+import ClusterCore
+import Logging
+import NIOCore
+import Platform
+import ReplicatedLog
+
+/// Lets members in and out, as the leader: one change at a time, each through the log.
+@NodeLoop
+package final class MembershipAdministration: NodeComponent {
+    package let environment: NodeEnvironment
+    private unowned let consensus: Consensus
+    package let removed: RemovedMembers
+    private var pending: [(lsn: LSN, done: EventLoopPromise<Void>)] = []
+
+    init(_ consensus: Consensus) {
+        self.consensus = consensus
+        environment = consensus.environment
+        removed = RemovedMembers(history: environment.history, logger: environment.logger)
+    }
+
+    package func answer(_ request: PeerRequest) async -> PeerAnswer {
+        guard cluster.isLeader else {
+            guard let leader = cluster.leader, let member = cluster.membership[leader] else {
+                return .tryLater(reason: "the cluster has no leader at the moment")
+            }
+            return .askLeader(address: member.address)
+        }
+        do {
+            switch request {
+            case .join(let applicant): return try await admit(applicant)
+            case .readdress(let member): return try await readdress(member)
+            case .enrol: return .refused(reason: "this cluster has no certificates: join without a token")
+            case .rebuild, .baseline, .checks, .accounts, .session, .site, .renew, .recover, .orphans:
+                return .refused(reason: "only members may ask for that")
+            }
+        } catch let error as ProposeError {
+            return .tryLater(reason: Self.explain(error))
+        } catch { return .tryLater(reason: "\(error)") }
+    }
+
+    private func admit(_ applicant: PeerRequest.Applicant) async throws -> PeerAnswer {
+        let membership = cluster.membership
+        if !applicant.clusterName.isEmpty && applicant.clusterName != identity.clusterName {
+            return .refused(
+                reason:
+                    "this cluster is called \(identity.clusterName), not \(applicant.clusterName); correct cluster.name or the address"
+            )
+        }
+        if let reason = membership.galeraObstacle(to: applicant) { return .refused(reason: reason) }
+        let texts = [applicant.id, applicant.site, applicant.address, applicant.api]
+        if let reason = Self.obstacle(to: texts, applicant.galera) { return .refused(reason: reason) }
+        let logged = try consensus.log.state(through: cluster.committed).position
+        let galera = applicant.galera.map {
+            // What a new site wrote before, such as its accounts, stays its own. A site that was the primary once may hold
+            // confirmed writes that were never shipped: they must be found as orphans.
+            let accepted = logged[$0.domain] == nil ? $0.baseline : nil
+            return GaleraIdentity(stateID: $0.stateID, domain: $0.domain, baseline: "", accepted: accepted)
+        }
+        let joining = Member(
+            id: applicant.id, number: NodeNumber(1), role: applicant.role, site: applicant.site,
+            address: applicant.address, api: applicant.api, galera: galera, log: applicant.log)
+        switch consensus.replica.admission(of: joining, now: clock.now) {
+        case .known(let number): return .welcome(welcome(number))
+        case .change(let changed, let number):
+            let replaced = membership[id: applicant.id]
+            try await change(to: changed)
+            logger.notice(
+                replaced == nil
+                    ? "a member has joined" : "a member that lost its log has joined again, without a vote for now",
+                metadata: ["id": "\(applicant.id)", "number": "\(number)"])
+            return .welcome(welcome(number))
+        case .changePending:
+            return .tryLater(reason: Self.explain(.membershipChangePending(cluster.membershipLSN)))
+        case .awaitSilence:
+            return .tryLater(
+                reason:
+                    "the log that \(applicant.id) had before answered a moment ago; waiting until it is certain to be gone"
+            )
+        case .idIsTaken(let member):
+            return .refused(
+                reason: "a member called \(member.id) is running at \(member.address); give this node another node.id")
+        case .addressIsTaken(let member):
+            return .refused(
+                reason: "\(applicant.address) is the address of the member \(member.id); set node.advertise_address")
+        case .clusterIsFull: return .refused(reason: "the cluster is full (1,023 members)")
+        }
+    }
+
+    /// Every member keeps what a node says of itself, and all of it together must fit one message.
+    private static func obstacle(to texts: [String], _ galera: GaleraIdentity?) -> String? {
+        let isTooLong =
+            texts.contains { $0.utf8.count > 255 }
+            || galera.map { [$0.stateID, $0.baseline, $0.accepted ?? ""].contains { $0.utf8.count > 65_536 } } == true
+        return isTooLong ? "node.id, node.site and the addresses must be at most 255 bytes long" : nil
+    }
+
+    private func welcome(_ number: NodeNumber) -> PeerAnswer.Welcomed {
+        PeerAnswer.Welcomed(
+            clusterName: identity.clusterName, clusterID: identity.clusterID, clusterSecret: identity.clusterSecret,
+            number: number,
+            membership: cluster.membership, position: cluster.membershipRecords.last?.position,
+            removed: removed.all)
+    }
+
+    private func readdress(_ member: Member) async throws -> PeerAnswer {
+        let membership = cluster.membership
+        guard var known = membership[member.number], known.id == member.id else {
+            return .refused(reason: "\(member.id) is not a member of this cluster")
+        }
+        if let reason = Self.obstacle(to: [member.site, member.address, member.api], member.galera) {
+            return .refused(reason: reason)
+        }
+        (known.address, known.api, known.site) = (member.address, member.api, member.site)
+        if let galera = member.galera { known.galera = galera }
+        if membership[member.number] != known { try await change(to: membership.setting(known)) }
+        return .done
+    }
+
+    /// Proposes a membership and returns when it is committed.
+    package func change(to membership: Membership) async throws {
+        let done = NodeLoop.eventLoop.makePromise(of: Void.self)
+        do {
+            let lsn = try consensus.propose(membership)
+            pending.append((lsn, done))
+            committed(through: cluster.committed)
+        } catch { done.fail(error) }
+        try await done.futureResult.get()
+    }
+
+    package func committed(through lsn: LSN) {
+        while let first = pending.first, first.lsn <= lsn {
+            pending.removeFirst()
+            first.done.succeed(())
+        }
+    }
+
+    package func leadershipLost() {
+        for change in pending { change.done.fail(ProposeError.notLeader(hint: cluster.leader)) }
+        pending.removeAll()
+    }
+
+    /// Makes a learner that has caught up what it came to be. Called now and then.
+    package func promoteLearners() {
+        guard cluster.isLeader, cluster.noOpCommitted else { return }
+        let membership = cluster.membership
+        for member in membership.members {
+            // Where a site is primary, ``VoteMove`` decides which databases vote.
+            guard let role = member.promoteTo, membership.primarySite == nil || role == .witness, hasCaughtUp(member)
+            else { continue }
+            var promoted = member
+            promoted.role = role
+            promoted.promoteTo = nil
+            do {
+                _ = try consensus.propose(membership.setting(promoted))
+                logger.notice("a member has caught up and votes from now on", metadata: ["id": "\(member.id)"])
+            } catch {
+                logger.debug("a member waits to be promoted", metadata: ["id": "\(member.id)", "reason": "\(error)"])
+            }
+            return
+        }
+    }
+
+    /// Whether it could confirm writes at once. At a distance, something is always on its way.
+    package func hasCaughtUp(_ member: Member) -> Bool {
+        guard let progress = cluster.progress(of: member.number) else { return false }
+        return progress.state == .replicate && progress.match > .zero && cluster.last - progress.match <= 1_000
+    }
+
+    package static func explain(_ error: ProposeError) -> String {
+        switch error {
+        case .notLeader: "this node does not lead; ask the leader"
+        case .caretaker: "this node leads only until one with a database can take over; try again in a moment"
+        case .transferInProgress(let target): "leadership is being handed to member \(target); try again in a moment"
+        case .termNotEstablished: "the new leader is not yet confirmed by a majority; try again in a moment"
+        case .membershipChangePending: "another membership change is under way; try again in a moment"
+        case .notOneStep: "only one voter can be changed at a time"
+        case .noVoter: "a cluster needs at least one voter with a database"
+        }
+    }
+}
+
+extension Membership {
+    /// Why a majority would be missing without `member`; nil when there would be one.
+    package func obstacle(toRemoving member: Member, answering: Set<NodeNumber>) -> String? {
+        guard member.role.votes else { return nil }
+        let rest = removing(member.number)
+        let silent = rest.voters.filter { !answering.contains($0.number) }.map(\.id)
+        guard rest.voters.count - silent.count < rest.quorum, let first = silent.first else { return nil }
+        return "without \(member.id) the cluster could take no writes, because these voters do not answer: "
+            + "\(silent.joined(separator: ", ")). Start them first. To remove one that is lost: "
+            + "wolfscale members remove \(first)"
+    }
+}
+
+extension Membership {
+    /// Why a bridge's new member can't be let in, as far as its Galera cluster goes.
+    func galeraObstacle(to applicant: PeerRequest.Applicant) -> String? {
+        guard let galera = applicant.galera else { return nil }
+        for member in members {
+            guard let other = member.galera else { continue }
+            if other.stateID == galera.stateID {
+                return
+                    "\(member.id) stands beside the same Galera cluster (\(galera.stateID)); correct [[galera.endpoint]]"
+            }
+            if other.domain == galera.domain {
+                return
+                    "the Galera cluster of \(member.id) has wsrep_gtid_domain_id \(galera.domain) too; each cluster needs one of "
+                    + "its own: SET GLOBAL wsrep_gtid_domain_id=\(galera.domain + 1) on every node, and in its configuration"
+            }
+        }
+        return nil
+    }
+}

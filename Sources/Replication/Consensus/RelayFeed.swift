@@ -1,0 +1,265 @@
+import ClusterCore
+import MariaDBWire
+import NIOCore
+import NIOPosix
+import Platform
+import ReplicatedLog
+
+/// A replica's connection, as far as its feed needs it.
+protocol RelaySession: AnyObject {
+    var isWritable: Bool { get }
+    func send(events: ByteBuffer)
+    func flush()
+}
+
+extension BinlogReplicaSession: RelaySession {}
+
+/// One replica session's way through the log: from memory while it is near the end, from disk while it is behind, never faster
+/// than the session takes it.
+///
+/// A transaction cut into fragments is served only when its last fragment is committed; a run of fragments that was given up is
+/// passed over.
+@NodeLoop
+final class RelayFeed {
+    private let session: any RelaySession
+    private let log: Log
+    private let threads: NIOThreadPool
+    private let skipped: SkippedTables
+    private let failed: @NodeLoop (any Error) -> Void
+    /// What the replica has already; those transactions are passed over.
+    private let skip: GTIDPosition
+    /// Nil sends each transaction alone.
+    private var batcher: ApplyBatcher?
+    /// The applier has earlier batches to work on, so the next one may grow meanwhile.
+    private var isApplierBehind = false
+    private var sentAtLastProbe = GTIDPosition()
+    private var batchDeadline: Scheduled<Void>?
+    private static let batchDelayMax = TimeAmount.milliseconds(200)
+    private var next: LSN?
+    private var committed: LSN = .zero
+    private var busy = false
+    /// The fragmented transaction that begins at `next`, as far as it is known.
+    private var run: FragmentRun?
+    /// The last transaction of each domain that was sent, in part or whole.
+    private(set) var sent = GTIDPosition()
+    private(set) var sentEntries: UInt64 = 0
+    private(set) var sentBytes: UInt64 = 0
+    private(set) var diskReads = 0
+
+    nonisolated private static let readBytesMax = 1 << 20
+
+    /// A replica that reads quickly must not keep the loop from heartbeats, so the feed yields after this many bytes.
+    private static let turnBytesMax: UInt64 = 1 << 20
+    private var turnStart: UInt64 = 0
+    private var isTurnOver: Bool { sentBytes - turnStart >= Self.turnBytesMax }
+
+    init(
+        session: any RelaySession, log: Log, threads: NIOThreadPool, position: GTIDPosition,
+        skipped: SkippedTables = SkippedTables(), batcher: ApplyBatcher? = nil,
+        failed: @escaping @NodeLoop (any Error) -> Void
+    ) {
+        self.session = session
+        self.log = log
+        self.threads = threads
+        self.skip = position
+        self.skipped = skipped
+        self.batcher = batcher
+        self.failed = failed
+    }
+
+    func begin(committed: LSN) {
+        self.committed = committed
+        let (log, skip) = (log, skip)
+        offLoop({ try log.start(for: skip) }) { feed, start in
+            feed.next = start
+            feed.advance(committed: feed.committed)
+        }
+    }
+
+    func advance(committed: LSN) {
+        self.committed = max(self.committed, committed)
+        var sent = false
+        while let next, !busy, !isTurnOver, next <= self.committed, session.isWritable, !awaitsFragments() {
+            guard let batches = log.cached(from: next, bytesMax: Self.readBytesMax) else {
+                readFromDisk(from: next)
+                break
+            }
+            if batches.isEmpty || !serve(batches) { break }
+            sent = true
+        }
+        if sent { session.flush() }
+        if isTurnOver, !busy { yield() }
+    }
+
+    private func yield() {
+        busy = true
+        LoopYield.afterNextPoll { [weak self] in
+            guard let self else { return }
+            (busy, turnStart) = (false, sentBytes)
+            advance(committed: committed)
+        }
+    }
+
+    /// Whether a large transaction begins at `next` whose last fragment is not known to be committed.
+    private func awaitsFragments() -> Bool {
+        guard let run, run.first == next, !run.isDecided else { return false }
+        scan(run)
+        return true
+    }
+
+    /// Reads the headers of what was committed since the last scan.
+    private func scan(_ run: FragmentRun) {
+        guard run.scanned < committed else { return }
+        let (log, through) = (log, committed)
+        offLoop({
+            var run = run
+            try run.scan(log, through: through)
+            return run
+        }) { feed, run in
+            feed.run = run
+            if run.isDecided || feed.committed > through { feed.advance(committed: feed.committed) }
+        }
+    }
+
+    private func readFromDisk(from lsn: LSN) {
+        diskReads += 1
+        let log = log
+        offLoop({ try log.read(from: lsn, bytesMax: Self.readBytesMax) }) { feed, batches in
+            if feed.serve(batches) { feed.session.flush() }
+            feed.advance(committed: feed.committed)
+        }
+    }
+
+    /// - Returns: whether anything was passed; false when the feed has to wait.
+    private func serve(_ batches: [Batch]) -> Bool {
+        var passed = false
+        for batch in batches {
+            guard batch.last <= committed, session.isWritable && !isTurnOver || !passed else { break }
+            guard serve(batch) else { break }
+            next = batch.last.next
+            passed = true
+        }
+        if isApplierBehind { flushBatchLater() } else { batcher?.flush(to: session.send) }
+        return passed
+    }
+
+    /// Takes the position from a probe. A replica stores events as fast as they come, so only this shows its backlog.
+    func applierReached(_ position: GTIDPosition) {
+        isApplierBehind = !position.covers(sentAtLastProbe)
+        sentAtLastProbe = sent
+        flushBatch()
+    }
+
+    private func flushBatchLater() {
+        guard batchDeadline == nil else { return }
+        batchDeadline = NodeLoop.eventLoop.assumeIsolated().scheduleTask(in: Self.batchDelayMax) { [weak self] in
+            NodeLoop.assumeIsolated { self?.flushBatch() }
+        }
+    }
+
+    private func flushBatch() {
+        batchDeadline.take()?.cancel()
+        batcher?.flush(to: session.send)
+        session.flush()
+    }
+
+    private func serve(_ batch: Batch) -> Bool {
+        do {
+            switch batch.kind {
+            case .noOp, .membership: break
+            case .transactions:
+                for entry in try batch.entries() {
+                    send(entry)
+                }
+            case .fragmentFirst:
+                guard knowsFate(of: batch) else { return false }
+                try serveFragment(batch)
+            case .fragmentMiddle, .fragmentLast:
+                try serveFragment(batch)
+            }
+            return true
+        } catch {
+            failed(error)
+            next = nil
+            return false
+        }
+    }
+
+    private func serveFragment(_ batch: Batch) throws {
+        guard let run, run.isWhole, batch.first >= run.first, batch.first <= run.scanned else { return }
+        for entry in try batch.entries() {
+            send(entry)
+        }
+    }
+
+    private func send(_ entry: Entry) {
+        guard let gtid = entry.gtid, !skip.covers(gtid) else { return }
+        if entry.kind == .transaction {
+            let events = skipped.adapted(entry.body) ?? IdempotentDefinitions.adapted(entry.body) ?? entry.body
+            if batcher == nil { session.send(events: events) } else { batcher?.append(events, to: session.send) }
+        } else {
+            batcher?.flush(to: session.send)
+            session.send(events: entry.body)
+        }
+        sent.advance(to: gtid)
+        sentEntries += 1
+        sentBytes += UInt64(entry.body.readableBytes)
+    }
+
+    /// Whether the run that begins with `batch` is known to end in its last fragment, or to have been given up.
+    private func knowsFate(of batch: Batch) -> Bool {
+        if run?.first != batch.first { run = FragmentRun(first: batch.first) }
+        guard let run, !run.isDecided else { return true }
+        scan(run)
+        return false
+    }
+
+    private func offLoop<T: Sendable>(
+        _ work: @escaping @Sendable () throws -> T, then: @escaping @NodeLoop @Sendable (RelayFeed, T) -> Void
+    ) {
+        busy = true
+        threads.runIfActive(eventLoop: NodeLoop.eventLoop, work).whenComplete { [weak self] result in
+            NodeLoop.assumeIsolated {
+                guard let self else { return }
+                self.busy = false
+                switch result {
+                case .success(let value): then(self, value)
+                case .failure(let error): self.failed(error)
+                }
+            }
+        }
+    }
+}
+
+/// The fragments of one large transaction in the log, found by their batch headers.
+struct FragmentRun {
+    let first: LSN
+    /// Everything through here has been looked at.
+    private(set) var scanned: LSN
+    private(set) var isDecided = false
+    private(set) var isWhole = false
+
+    init(first: LSN) {
+        self.first = first
+        self.scanned = first
+    }
+
+    /// Looks at what is committed and not yet seen, until the last fragment or something that can't stand inside a transaction.
+    mutating func scan(_ log: Log, through committed: LSN) throws(WALError) {
+        while !isDecided && scanned < committed {
+            let headers = try log.headers(from: scanned.next, limit: 256)
+            if headers.isEmpty { return }
+            for header in headers where !isDecided {
+                guard header.last <= committed else { return }
+                switch header.kind {
+                case .fragmentMiddle, .membership: scanned = header.last
+                case .fragmentLast:
+                    scanned = header.last
+                    isWhole = true
+                    isDecided = true
+                case .noOp, .transactions, .fragmentFirst: isDecided = true
+                }
+            }
+        }
+    }
+}

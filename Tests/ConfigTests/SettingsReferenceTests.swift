@@ -1,0 +1,13 @@
+import Foundation
+import Testing
+
+@testable import Config
+
+@Suite struct SettingsReferenceTests {
+    @Test func thePageIsUpToDate() throws {
+        let root = URL(fileURLWithPath: #filePath).deletingLastPathComponent().appendingPathComponent("../../..")
+        let page = try String(contentsOf: root.appendingPathComponent("docs/settings.md"), encoding: .utf8)
+        let remedy: Comment = "run: wolfscale info --reference > docs/settings.md"
+        #expect(page.split(separator: "\n") == SettingsReference.render().split(separator: "\n"), remedy)
+    }
+}

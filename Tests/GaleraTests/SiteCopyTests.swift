@@ -1,0 +1,90 @@
+import ClusterCore
+import Foundation
+import Synchronization
+import Testing
+
+@testable import DataTransfer
+@testable import Galera
+
+@Suite struct SiteCopyTests {
+    /// Gives what it has, in whatever portions are asked for, and then ends.
+    private final class Bytes: ByteSource {
+        private var bytes: ArraySlice<UInt8>
+        init(_ bytes: some Sequence<UInt8>) { self.bytes = ArraySlice(Array(bytes)) }
+        func read(exactly count: Int) throws -> [UInt8] {
+            defer { bytes = bytes.dropFirst(count) }
+            return Array(bytes.prefix(count))
+        }
+    }
+
+    private static let frames: [SiteCopyFrame] = [
+        .beginning(SiteCopyBeginning(position: GTIDState("1-101-7") ?? GTIDState(), bytes: 12)),
+        .objects([DatabaseObject(name: "table a.b", statement: "CREATE TABLE b (i INT)", settings: ["USE a"])]),
+        .rows(Array("INSERT INTO a.b VALUES (1)".utf8)), .localRows([0, 255, 39, 92]), .end(notes: ["a view"]),
+        .failed("no node"),
+    ]
+
+    @Test func framesArriveAsTheyWereSent() throws {
+        let source = Bytes(try Self.frames.flatMap { try $0.encoded() })
+        for frame in Self.frames { #expect(try SiteCopyFrame.read(from: source)?.frame == frame) }
+        #expect(try SiteCopyFrame.read(from: source) == nil)
+    }
+
+    @Test func aFrameThatWasCutIsNoFrame() throws {
+        let bytes = try Self.frames[1].encoded()
+        for count in 0..<bytes.count { #expect(try SiteCopyFrame.read(from: Bytes(bytes.prefix(count))) == nil) }
+    }
+
+    @Test func bytesOfSomethingElseAreRefused() {
+        #expect(throws: CopyError.self) { try SiteCopyFrame.read(from: Bytes(Array("HTTP/1.1 400".utf8))) }
+        #expect(throws: CopyError.self) { try SiteCopyFrame.read(from: Bytes([67, 255, 255, 255, 255])) }
+        #expect(throws: CopyError.self) { try SiteCopyFrame.read(from: Bytes([67, 0, 0, 0, 2, 1, 2])) }
+        #expect(throws: CopyError.self) { try SiteCopyRequest.read(from: Bytes([UInt8](repeating: 32, count: 5_000))) }
+    }
+
+    @Test func theSpoolGoesOnFromAnyOffsetAfterACut() throws {
+        let spool = try SiteCopySpool(in: NSTemporaryDirectory(), unsentBytesMax: 1 << 20)
+        let bytes = (0..<100_000).map { UInt8(truncatingIfNeeded: $0 &* 31) }
+        try spool.append(bytes)
+        spool.complete()
+        for offset in [0, 1, 50_000, 99_999] {
+            #expect(try spool.read(from: UInt64(offset), upTo: 1 << 20) == Array(bytes[offset...]))
+        }
+        spool.sent(through: 100_000)
+        #expect(try spool.read(from: 10, upTo: 5) == Array(bytes[10..<15]), "it may be lost on the way")
+        #expect(try spool.read(from: 100_000, upTo: 5) == [], "the end")
+        #expect(try spool.read(from: 100_001, upTo: 5) == nil)
+    }
+
+    @Test func theServerIsNotReadOnWhileTooMuchWaitsForTheLine() throws {
+        let spool = try SiteCopySpool(in: NSTemporaryDirectory(), unsentBytesMax: 10)
+        let written = Mutex(0)
+        let writer = Thread {
+            do {
+                for count in 1...3 {
+                    try spool.append([UInt8](repeating: 1, count: 11))
+                    written.withLock { $0 = count }
+                }
+            } catch { Issue.record(error) }
+            spool.complete()
+        }
+        writer.start()
+        #expect(try spool.read(from: 0, upTo: 100)?.count == 11)
+        #expect(written.withLock { $0 } <= 1)
+        spool.sent(through: 11)
+        #expect(try spool.read(from: 11, upTo: 100)?.count == 11)
+        spool.sent(through: 22)
+        #expect(try spool.read(from: 22, upTo: 100)?.count == 11)
+        #expect(try spool.read(from: 33, upTo: 100) == [])
+    }
+
+    /// Else it would run at both sites.
+    @Test func eventsOfTheOtherSiteDoNotRunHere() {
+        func disabled(_ statement: String) -> String {
+            SiteCopyReader.disabled(DatabaseObject(name: "event", statement: statement)).statement
+        }
+        let event = "CREATE EVENT `e` ON SCHEDULE EVERY 1 DAY ON COMPLETION NOT PRESERVE"
+        #expect(disabled("\(event) ENABLE DO SELECT 1") == "\(event) DISABLE ON SLAVE DO SELECT 1")
+        #expect(disabled("\(event) DISABLE DO SELECT 1") == "\(event) DISABLE DO SELECT 1")
+    }
+}

@@ -1,0 +1,32 @@
+import Testing
+
+@testable import DataTransfer
+@testable import Galera
+@testable import MariaDBServer
+@testable import Verification
+
+@Suite struct SiteDefinitionComparisonTests {
+    @Test func onlyServerOwnedAndKeptAccountsMayDiffer() {
+        let primary = ServerDefinitions([
+            "account root@localhost: authentication": "one", "account old@%": "{}", "account both@%": "{}",
+            "role PUBLIC": "{}", "database #mysql50#lost+found": "",
+        ])
+        let standby = ServerDefinitions([
+            "account root@localhost: authentication": "another", "account monitor@%": "{}", "account root@%": "{}",
+            "account monitor@%: rights on *.*": "PROCESS", "account both@%": "{locked}",
+        ])
+        let findings = SiteDefinitionComparison.classify(
+            primary.differences(at: standby), keptAtPrimary: ["account old@%", "account root@%"],
+            keptAtStandby: ["account monitor@%", "account both@%"])
+        #expect(findings.kept.map(\.name) == ["account monitor@%", "account old@%"])
+        #expect(findings.differences.map(\.name) == ["account both@%", "account root@%", "role PUBLIC"])
+    }
+
+    @Test func bucketsAreRequestedInBatchesThatFitAnAnswer() {
+        let sums = [(1, 400), (1, 10), (2, 300), (3, 1), (4, 900)].map {
+            TableCheck(item: "\($0.0)", rows: "\($0.1)", checksum: "0")
+        }
+        #expect(SiteDefinitionComparison.batches(of: Set(sums)) == [[1, 2], [3], [4]])
+        #expect(SiteDefinitionComparison.batches(of: []) == [])
+    }
+}

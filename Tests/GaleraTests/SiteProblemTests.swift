@@ -1,0 +1,72 @@
+import ClusterCore
+import Probes
+import Testing
+
+@testable import Galera
+
+@Suite("What is wrong with a site, and what helps") struct SiteProblemTests {
+    private let running = BridgeState.sourcing(.running(EndpointID(0)), term: Term(2))
+    private let fed = BridgeState.following(.running(EndpointID(0)))
+
+    private func find(
+        _ state: BridgeState, isSource: Bool, _ change: (inout SiteProblem.View) -> Void = { _ in }
+    ) -> SiteProblem? {
+        var view = SiteProblem.View(state: state, isSource: isSource, noNode: nil, other: "bridge-b")
+        change(&view)
+        return SiteProblem.find(view)
+    }
+
+    @Test func aSiteThatDoesItsPartHasNone() {
+        #expect(find(running, isSource: true) == nil)
+        #expect(find(fed, isSource: false) == nil)
+    }
+
+    @Test func lostDatabasesAreNamedWithTheCommandThatMovesTheWrites() throws {
+        let searching = BridgeState.sourcing(.searching(reason: "a1 is unreachable"), term: Term(2))
+        let lost = try #require(find(searching, isSource: true) { $0.noNode = "a1 is unreachable" })
+        #expect(lost.reason.hasPrefix("applications cannot write") && lost.reason.hasSuffix("a1 is unreachable"))
+        #expect(lost.advice?.contains("`wolfscale switchover --force` on bridge-b") == true)
+        let witnessed = find(searching, isSource: true) { ($0.noNode, $0.hasWitness) = ("a1 is unreachable", true) }
+        #expect(witnessed?.action == "handing over to bridge-b")
+        let other = find(fed, isSource: false) { $0.noNode = "a1 is unreachable" }
+        #expect(other?.reason.hasPrefix("nothing arrives") == true && other?.advice?.contains("--force") == false)
+    }
+
+    @Test func aStalledApplierIsReportedAtOnceAndFailsTheHealthCheckLater() {
+        #expect(find(fed, isSource: false) { $0.standstill = .pausing }?.isBrief == true)
+        #expect(find(fed, isSource: false) { $0.standstill = .applying }?.isBrief == false)
+    }
+
+    @Test func aClusterWithoutAPrimaryComponentNeedsAnotherCommand() {
+        let problem = find(running, isSource: true) { ($0.noNode, $0.hasNoComponent) = ("a1 is non-primary", true) }
+        #expect(problem?.advice?.contains("pc.bootstrap=YES") == true)
+    }
+
+    @Test func nodesThatCannotBeUsedAreListed() {
+        let silent = EndpointAssessment(.unreachable, "cannot connect")
+        #expect(SiteProblem.list([("a1", silent)]) == "a1 is unreachable")
+        #expect(SiteProblem.list([("a1", silent), ("a2", silent)]) == "a1 and a2 are unreachable")
+        let mixed = SiteProblem.list([("a1", silent), ("a2", EndpointAssessment(.joining, "it is starting"))])
+        #expect(mixed == "a1 is unreachable; a2 is joining: it is starting")
+    }
+
+    @Test func whatStandsStillIsNamed() {
+        for standstill in [SiteProblem.Standstill.capture, .fullLog] {
+            #expect(find(running, isSource: true) { $0.standstill = standstill } != nil)
+        }
+        for standstill in [SiteProblem.Standstill.applying, .fetching(reason: "error 2003")] {
+            #expect(find(fed, isSource: false) { $0.standstill = standstill } != nil)
+        }
+        #expect(find(running, isSource: true) { $0.isWritable = false }?.reason.contains("read-only") == true)
+    }
+
+    @Test func standingStillIsToldFromBeingSlow() {
+        var clock = StandstillClock()
+        let start = ContinuousClock.now
+        func look(_ progress: String?, _ second: Int) -> Duration {
+            clock.look(progress, now: start + .seconds(second))
+        }
+        #expect([look("1", 0), look("2", 5), look("2", 8)] == [.zero, .zero, .seconds(3)])
+        #expect([look(nil, 9), look("2", 10), look("2", 11)] == [.zero, .zero, .seconds(1)])
+    }
+}

@@ -1,0 +1,97 @@
+import Foundation
+import Testing
+
+@testable import MariaDBServer
+
+@Suite struct ErrorLogTests {
+    private static let corrupt = "2026-12-28  7:42:43 5 [ERROR] InnoDB: File './shop/note#P#p1.ibd' is corrupted"
+
+    private func object(_ message: String) -> String? {
+        guard case .damage(let damage)? = ErrorLog.finding(in: "2026-12-28  7:42:43 5 " + message) else { return nil }
+        return damage.object
+    }
+
+    @Test func damageIsNamedByItsTable() {
+        #expect(
+            object(
+                "[ERROR] InnoDB: Failed to read page 12 from file './test/n.ibd': Page read from tablespace is corrupted."
+            ) == "test.n")
+        #expect(
+            object("[ERROR] InnoDB: Could not find a valid tablespace file for test/gone. Please refer to it")
+                == "test.gone")
+        #expect(object("[ERROR] InnoDB: File './ibdata1' is corrupted") == "ibdata1")
+    }
+
+    @Test func aDefinitionIsDamagedOnlyIfItsFileShowsIt() throws {
+        let name = "\(UUID()).frm"
+        let line = "5 [ERROR] mariadbd: Incorrect information in file: '\(name)'"
+        #expect(ErrorLog.finding(in: line) == .unloadedDefinition(file: name))
+        let (files, path) = (SchemaFiles(in: NSTemporaryDirectory()), NSTemporaryDirectory() + "/" + name)
+        defer { unlink(path) }
+        try Data([0xFE, 0x01, 0x0A]).write(to: URL(fileURLWithPath: path))
+        #expect(files.damage(ofDefinition: name) == nil)
+        try Data(count: 512).write(to: URL(fileURLWithPath: path))
+        #expect(files.damage(ofDefinition: name) != nil)
+    }
+
+    @Test func whatAClientCanPutIntoTheLogIsNoFinding() {
+        #expect(ErrorLog.finding(in: "2026-12-28  7:42:43 5 [Warning] Access denied for user '\(Self.corrupt)'") == nil)
+        #expect(object("[ERROR] Event Scheduler: [app@%][shop.e] InnoDB: File './shop/t.ibd' is corrupted") == nil)
+        #expect(object("[ERROR] InnoDB: File './shop/#sql-alter-1.ibd' is corrupted") == nil)
+    }
+
+    @Test func eachLineOfTheLastRunCountsOnceAndRecoveryDoesNot() throws {
+        let path = NSTemporaryDirectory() + "/\(UUID()).err"
+        defer { unlink(path) }
+        let (starting, ready) = ("0 [Note] Starting MariaDB 10.11.19", "0 [Note] mariadbd: ready for connections.")
+        var lines = [
+            starting, ready, Self.corrupt, starting, ready,
+            "0 [ERROR] Could not use ./binlog.000003 for logging (error 1). Turning logging off for",
+        ]
+        func write() throws {
+            try (lines.joined(separator: "\n") + "\n").write(toFile: path, atomically: false, encoding: .utf8)
+        }
+        let log = ErrorLog(path: path)
+        try write()
+        #expect(log.readFindings() == [.binlogClosed])
+        lines += [starting, Self.corrupt, ready]
+        try write()
+        #expect(log.readFindings().isEmpty)
+        // The file is truncated.
+        lines = [Self.corrupt]
+        try write()
+        #expect(log.readFindings().count == 1 && log.readFindings().isEmpty)
+        // The server reports something just before the file is renamed, and again after.
+        lines.append(Self.corrupt)
+        try write()
+        try FileManager.default.moveItem(atPath: path, toPath: path + ".1")
+        defer { unlink(path + ".1") }
+        try write()
+        #expect(log.readFindings().count == 3)
+        #expect(ErrorLog(path: path).readFindings().count == 2)
+    }
+}
+
+@Suite struct DamageListTests {
+    private let note = Damage(object: "shop.note", reason: "corrupt")
+
+    @Test func aCopyHelpsOnlyFromAMemberThatIsBetterOff() {
+        var list = DamageList()
+        _ = list.add(note, at: Date())
+        #expect(list.repairable(from: [[]]) == note)
+        #expect(list.repairable(from: []) == nil)
+        #expect(list.repairable(from: [["shop.note"], ["shop.other"]]) == nil)
+    }
+
+    @Test func damageThatCameWithACopyCausesNoOther() {
+        var list = DamageList()
+        let now = Date()
+        _ = list.add(note, at: now)
+        list.databaseReplaced(at: now)
+        _ = list.add(note, at: now + 86_400)
+        #expect(list.all == [note] && list.repairable(from: [[]]) == nil)
+        list.expire(at: now + 30 * 86_400)
+        _ = list.add(note, at: now + 30 * 86_400)
+        #expect(list.repairable(from: [[]]) == note)
+    }
+}

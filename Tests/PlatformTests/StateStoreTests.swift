@@ -1,0 +1,162 @@
+import ClusterCore
+import Foundation
+import Logging
+import ReplicatedLog
+import Testing
+
+@testable import Platform
+@testable import Replication
+
+@Suite struct StateStoreTests {
+    private let folder = NSTemporaryDirectory() + "wolfscale-state-\(UUID().uuidString)"
+    private var path: String { folder + "/state.sqlite" }
+
+    init() throws { try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true) }
+
+    @Test func remembersHowFarTheDatabaseHadCome() throws {
+        let store = try StateStore(path: path)
+        #expect(try store.loadApplied() == AppliedPosition())
+        let position = try #require(GTIDPosition("0-1-40,1-2-9"))
+        try store.save(AppliedPosition(lsn: LSN(40), position: position))
+        try store.close()
+        #expect(try StateStore(path: path).loadApplied() == AppliedPosition(lsn: LSN(40), position: position))
+    }
+
+    /// The release before kept term, vote, identity and memberships here.
+    @Test func handsOverWhatAnOlderReleaseKeptOfTheLog() throws {
+        let old = try SQLite(path: path)
+        try old.execute(
+            """
+            PRAGMA application_id = \(StateSchema.applicationID);
+            CREATE TABLE grdb_migrations (identifier TEXT NOT NULL PRIMARY KEY)
+            """)
+        try StateSchema.migrate(old, through: 1)
+        let membership = Membership([Member(id: "db-1", number: NodeNumber(2), role: .voter, address: "a:1")])
+        let body = try JSONEncoder().encode(membership)
+        try old.execute(
+            """
+            INSERT INTO hard_state VALUES (1, 7, 3);
+            INSERT INTO identity VALUES (1, 'shop', 'c-1', 'db-1', 2, x'00ff');
+            INSERT INTO progress (id, committed_lsn) VALUES (1, 50);
+            """)
+        for lsn in [40, 60] {
+            try old.run("INSERT INTO membership VALUES (?, ?)", [.integer(Int64(lsn)), .bytes([UInt8](body))])
+        }
+        try old.close()
+
+        let store = try StateStore(path: path)
+        let found = try #require(try store.previousLog(named: LogID(9)))
+        #expect(found.log == LogID(9) && found.hardState == HardState(term: Term(7), votedFor: NodeNumber(3)))
+        #expect(
+            found.identity
+                == Identity(
+                    clusterName: "shop", clusterID: "c-1", nodeID: "db-1", number: NodeNumber(2),
+                    clusterSecret: [0, 255]))
+        #expect(
+            found.membership
+                == MembershipRecord(position: LogPosition(lsn: LSN(40), term: Term(7)), membership: membership))
+        #expect(found.told?.position.lsn == LSN(60))
+        try store.forgetPreviousLog()
+        #expect(try store.previousLog(named: LogID(9)) == nil)
+        try store.save(AppliedPosition(lsn: LSN(3)))
+        #expect(try store.loadApplied().lsn == LSN(3))
+    }
+
+    /// As `sqlite3 state.sqlite .dump` shows it. Released migrations never change: both ways must lead to the same tables.
+    @NodeLoop @Test func readsTheStateOfTheReleaseBefore() throws {
+        let old = try SQLite(path: path)
+        try old.execute(
+            """
+            PRAGMA application_id = 1464814662;
+            CREATE TABLE grdb_migrations (identifier TEXT NOT NULL PRIMARY KEY);
+            INSERT INTO grdb_migrations VALUES
+                ('1: first layout'), ('2: term, vote and identity are with the log');
+            CREATE TABLE value (key TEXT PRIMARY KEY, value BLOB NOT NULL) STRICT, WITHOUT ROWID;
+            INSERT INTO value VALUES ('removals', CAST('{"members":["db1"],"removed":{"db3":803217900}}' AS BLOB));
+            CREATE TABLE event (
+                id INTEGER PRIMARY KEY AUTOINCREMENT, time_ms INTEGER NOT NULL, kind TEXT NOT NULL,
+                reason TEXT NOT NULL, details TEXT NOT NULL, term INTEGER, lsn INTEGER) STRICT;
+            INSERT INTO event VALUES (1, 12500, 'failover', 'leader lost', '{"from":"1"}', 9, 77);
+            CREATE TABLE progress (
+                id INTEGER PRIMARY KEY CHECK (id = 1), applied_lsn INTEGER NOT NULL,
+                applied_position TEXT NOT NULL) STRICT;
+            INSERT INTO progress VALUES (1, 40, '0-1-40');
+            """)
+        try old.close()
+        let store = try StateStore(path: path)
+        try store.migrate()
+        #expect(
+            try store.loadApplied() == AppliedPosition(lsn: LSN(40), position: try #require(GTIDPosition("0-1-40"))))
+        #expect(try store.events(last: 9).map(\.details) == [["from": "1"]])
+        #expect(
+            RemovedMembers(
+                history: EventHistory(store, logger: Logger(label: "test")), logger: Logger(label: "test")
+            ).all.keys.sorted() == ["db3"])
+        let new = try StateStore(path: folder + "/new.sqlite")
+        try new.migrate()
+        #expect(try columns(store) == columns(new), "a released migration was changed; add another one instead")
+    }
+
+    private func columns(_ store: StateStore) throws -> [[SQLite.Value]] {
+        try store.read { db in
+            try db.run(
+                """
+                SELECT t.name, c.* FROM sqlite_master t, pragma_table_info(t.name) c WHERE t.type = 'table'
+                ORDER BY t.name, c.cid
+                """)
+        }
+    }
+
+    @Test func keepsValuesByKey() throws {
+        let store = try StateStore(path: path)
+        try store.set("token", to: [1, 2, 3])
+        #expect(try store.value("token") == [1, 2, 3])
+        try store.set("token", to: nil)
+        #expect(try store.value("token") == nil)
+    }
+
+    @Test func eventHistoryIsBounded() throws {
+        let store = try StateStore(path: path)
+        for number in 1...StateStore.eventsMax + 250 {
+            try store.record(
+                Event(time: Date(timeIntervalSince1970: Double(number)), kind: "probe", reason: "\(number)"))
+        }
+        let all = try store.events(last: .max)
+        #expect(all.count <= StateStore.eventsMax)
+        #expect(all.count >= StateStore.eventsMax - 100)
+        #expect(all.last?.reason == "\(StateStore.eventsMax + 250)")
+        let event = Event(
+            time: Date(timeIntervalSince1970: 12.5), kind: "failover", reason: "leader lost",
+            details: ["from": "1", "to": "2"],
+            term: Term(9), lsn: LSN(77))
+        try store.record(event)
+        #expect(try store.events(last: 1) == [event])
+    }
+
+    @Test func durableAndRelaxedWritesShareOneConnection() throws {
+        let store = try StateStore(path: path)
+        try store.save(AppliedPosition(lsn: LSN(5)))
+        try store.set("key", to: [1])
+        #expect(try SQLite(path: path).run("PRAGMA journal_mode") == [[.text("wal")]])
+    }
+
+    @Test func refusesTheDatabaseOfSomethingElse() throws {
+        let other = try SQLite(path: path)
+        try other.execute("CREATE TABLE cat (name TEXT)")
+        try other.close()
+        #expect(throws: StateStoreError.notOurs(path: path)) { try StateStore(path: path) }
+    }
+
+    @Test func refusesWhatIsNoDatabase() throws {
+        try Data("this is a letter to my aunt, and no database at all".utf8).write(to: URL(fileURLWithPath: path))
+        #expect(throws: StateStoreError.notOurs(path: path)) { try StateStore(path: path) }
+    }
+
+    @Test func refusesTheStateOfANewerVersion() throws {
+        try StateStore(path: path).close()
+        let queue = try SQLite(path: path)
+        try queue.execute("INSERT INTO grdb_migrations VALUES ('99: from the future')")
+        try queue.close()
+        #expect(throws: StateStoreError.newer(path: path)) { try StateStore(path: path) }
+    }
+}

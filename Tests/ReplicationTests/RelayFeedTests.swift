@@ -1,0 +1,126 @@
+import ClusterCore
+import Foundation
+import Logging
+import NIOCore
+import NIOPosix
+import ReplicatedLog
+import Testing
+
+@testable import Platform
+@testable import Replication
+
+/// Serving a large transaction that comes in fragments.
+@Suite struct RelayFeedTests {
+    /// Takes everything.
+    private final class Session: RelaySession, @unchecked Sendable {  // used on the node's loop only
+        var received: [String] = []
+        var isWritable: Bool { true }
+        func send(events: ByteBuffer) { received.append(String(buffer: events)) }
+        /// Delays the loop after each turn, as a busy host does.
+        func flush() { NodeLoop.eventLoop.execute { usleep(2_000) } }
+    }
+
+    /// Tells how many transactions the session had got when a datagram was read.
+    private final class Reader: ChannelInboundHandler, Sendable {
+        typealias InboundIn = AddressedEnvelope<ByteBuffer>
+        let session: Session
+        let sentBefore: EventLoopPromise<Int>
+
+        init(session: Session, sentBefore: EventLoopPromise<Int>) {
+            self.session = session
+            self.sentBefore = sentBefore
+        }
+
+        func channelRead(context: ChannelHandlerContext, data: NIOAny) { sentBefore.succeed(session.received.count) }
+    }
+
+    private static func fragment(_ lsn: UInt64, _ part: FragmentPart) throws -> Batch {
+        let gtid = GTID(domain: 0, server: 1, sequence: 1)
+        let entry = Entry.fragment(part, of: gtid, events: ByteBuffer(string: "\(part)"))
+        return try Batch.encode([entry], first: LSN(lsn), term: Term(1), codec: .none)
+    }
+
+    private static func makeLog(cacheBytesMax: Int) throws -> (Log, remove: () -> Void) {
+        let folder = NSTemporaryDirectory() + "wolfscale-feed-\(UUID().uuidString)"
+        try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
+        var options = Log.Options()
+        options.cacheBytesMax = cacheBytesMax
+        let (log, _) = try Log.open(
+            directory: folder, options: options, committed: .zero, logger: Logger(label: "feed")
+        ) { _ in }
+        func remove() {
+            log.close()
+            do { try FileManager.default.removeItem(atPath: folder) } catch { Issue.record(error) }
+        }
+        return (log, remove)
+    }
+
+    @Test func aFastReplicaDoesNotHoldTheLoop() async throws {
+        let (log, remove) = try Self.makeLog(cacheBytesMax: 64 << 20)
+        defer { remove() }
+        let events = ByteBuffer(repeating: 65, count: 1 << 20)
+        for number in UInt64(1)...12 {
+            let entry = Entry.transaction(GTID(domain: 0, server: 1, sequence: number), events: events)
+            try log.append(try Batch.encode([entry], first: LSN(number), term: Term(1), codec: .none), wakes: false)
+        }
+        let threads = NIOThreadPool(numberOfThreads: 1)
+        threads.start()
+        let session = Session()
+        let feed = await NodeLoop.run {
+            let feed = RelayFeed(session: session, log: log, threads: threads, position: GTIDPosition()) {
+                Issue.record($0)
+            }
+            feed.begin(committed: LSN(1))
+            return feed
+        }
+        while await NodeLoop.run({ session.received.isEmpty }) { try await threads.runIfActive {} }
+        // A datagram that is waiting must be read after one turn of the feed.
+        let socket = try await DatagramBootstrap(group: NodeLoop.eventLoop).bind(host: "127.0.0.1", port: 0).get()
+        let reader = Reader(session: session, sentBefore: NodeLoop.eventLoop.makePromise())
+        try await socket.pipeline.addHandler(reader).get()
+        let address = try #require(socket.localAddress)
+        await NodeLoop.run {
+            socket.writeAndFlush(
+                AddressedEnvelope(remoteAddress: address, data: ByteBuffer(string: "heartbeat")), promise: nil)
+            feed.advance(committed: LSN(12))
+        }
+        #expect(try await reader.sentBefore.futureResult.get() <= 3)
+        try await socket.close().get()
+        while await NodeLoop.run({ session.received.count }) < 12 { try await threads.runIfActive {} }
+        try await threads.shutdownGracefully()
+    }
+
+    /// It used to read the first fragment again and again until the last one had come.
+    @Test func unfinishedFragmentsAreNotReadInALoop() async throws {
+        let (log, remove) = try Self.makeLog(cacheBytesMax: 0)
+        defer { remove() }
+        func write(_ lsn: UInt64, _ part: FragmentPart) throws {
+            try log.append(try Self.fragment(lsn, part), wakes: false)
+            _ = log.writeHere(bytesMax: .max)
+        }
+        try write(1, .first)
+        try write(2, .middle)
+        let threads = NIOThreadPool(numberOfThreads: 1)
+        threads.start()
+        let session = Session()
+        let feed = await NodeLoop.run {
+            let feed = RelayFeed(session: session, log: log, threads: threads, position: GTIDPosition()) {
+                Issue.record($0)
+            }
+            feed.begin(committed: LSN(2))
+            return feed
+        }
+        // Each turn of the only thread would let one more read through.
+        for _ in 0..<100 {
+            try await threads.runIfActive {}
+            await NodeLoop.run {}
+        }
+        #expect(await NodeLoop.run { feed.diskReads } <= 2)
+        #expect(await NodeLoop.run { session.received.isEmpty })
+        try write(3, .last)
+        await NodeLoop.run { feed.advance(committed: LSN(3)) }
+        while await NodeLoop.run({ session.received.count }) < 3 { try await threads.runIfActive {} }
+        #expect(await NodeLoop.run { session.received } == ["first", "middle", "last"])
+        try await threads.shutdownGracefully()
+    }
+}
