@@ -1,12 +1,13 @@
 import ClusterCore
 
-/// Where a log begins: everything up to `position` is in a copy of the data, and no longer in the log.
+/// The starting point of a log, like Raft's snapshot metadata: a copy of the database holds everything up to
+/// `position`, and the log holds what follows.
 public struct Baseline: Hashable, Sendable, Codable {
-    /// The last entry that the copy holds. It is committed.
+    /// The last log entry that the database copy includes. It is committed.
     public var position: LogPosition
-    /// The membership in force there.
+    /// The cluster membership as of `position`.
     public var membership: MembershipRecord
-    /// The transactions that the copy holds.
+    /// The GTID state of the database copy.
     public var state: GTIDState
 
     public init(position: LogPosition, membership: MembershipRecord, state: GTIDState) {

@@ -20,18 +20,19 @@ public struct Identity: Hashable, Sendable, Codable {
     }
 }
 
-/// What a log must never forget beside its entries. Without it the entries are worth nothing: the node cannot know what it has
-/// promised, and counts as one that lost its log.
+/// The state that a log persists besides its entries. Without it a node cannot know how it voted, and is treated as
+/// having lost its log.
 public struct LogMetadata: Hashable, Sendable, Codable {
     public var log: LogID
     public var identity: Identity
-    /// Term and vote.
+    /// Raft's current term and vote.
     public var hardState: HardState
-    /// The newest committed membership of which this log holds, or held, the entry. It counts when the entry was purged.
+    /// The newest committed membership that reached this log. Used once its entry has been purged.
     public var membership: MembershipRecord?
-    /// The newest membership that other members told this node, ahead of its own entries.
+    /// The newest membership received from other members, which may be ahead of the local log.
     public var told: MembershipRecord?
-    /// Set while the log is being replaced. A log that is opened in this state begins at the baseline, whatever is there.
+    /// Set while a baseline is being installed. Opening the log in this state discards its segments and restarts at the
+    /// baseline.
     public var installing: Baseline?
 
     public init(
@@ -65,7 +66,7 @@ package struct MetadataFile: Sendable {
 
     var path: String { directory + "/" + Self.name }
 
-    /// Nil when there is none.
+    /// Reads the metadata; nil if the file does not exist.
     package func load() throws(WALError) -> LogMetadata? {
         let bytes: ByteBuffer
         do throws(DiskError) {
@@ -76,7 +77,7 @@ package struct MetadataFile: Sendable {
         return try decode(bytes)
     }
 
-    /// Durable on return.
+    /// Replaces the metadata file atomically. Durable on return.
     package func save(_ metadata: LogMetadata) throws(WALError) {
         let bytes = try encode(metadata)
         do throws(DiskError) {
@@ -117,8 +118,8 @@ package struct MetadataFile: Sendable {
     }
 }
 
-/// A lower bound of the commit index, so that recovery knows which entries must be there. Written now and then without a sync: one
-/// that is old, torn or gone does no harm.
+/// A file with a lower bound of the commit index, so that recovery knows which entries must exist. It is written
+/// periodically without a sync: a stale, torn or missing file is harmless.
 struct CommittedMark: Sendable {
     static let name = "committed"
     private static let bytes = 12
@@ -139,9 +140,9 @@ struct CommittedMark: Sendable {
         } catch { throw WALError(error) }
     }
 
-    /// - Parameters:
-    ///   - lsn: Committed, and durable here.
-    ///   - isSynced: Needed when the log begins anew at a lower LSN: the old value would make its entries seem lost.
+    /// - Parameter lsn: An LSN that is committed and durable locally.
+    /// - Parameter isSynced: Required when the log restarts at a lower LSN, where the old value would make entries seem
+    ///   lost.
     func save(_ lsn: LSN, isSynced: Bool = false) throws(WALError) {
         var bytes = ByteBuffer()
         bytes.writeInteger(lsn.rawValue, endianness: .little)

@@ -11,7 +11,7 @@ extension Entry {
 }
 
 extension Batch {
-    /// What the batch's entry says, if it is a membership.
+    /// Decodes the membership in this batch; nil for other kinds of batch.
     func membership() throws(WALError) -> Membership? {
         guard kind == .membership, let entry = try entries().first else { return nil }
         do { return try JSONDecoder().decode(Membership.self, from: Data(entry.body.readableBytesView)) } catch {
@@ -19,7 +19,7 @@ extension Batch {
         }
     }
 
-    /// What Raft has to know of a batch that came from a leader.
+    /// The summary of this batch that Raft works with, without the payload.
     func descriptor() throws(WALError) -> BatchDescriptor {
         BatchDescriptor(
             first: first, count: count, term: term, bytes: bytes.readableBytes, membership: try membership())

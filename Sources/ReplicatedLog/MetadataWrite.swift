@@ -4,7 +4,7 @@ import Synchronization
 /// A pending write of the log's metadata, its committed mark, or both. The caller of ``ReplicatedLog`` runs it on
 /// another thread, so that a hung disk never blocks the event loop.
 public struct MetadataWrite: Sendable {
-    /// Later writes have higher versions.
+    /// Orders metadata writes: a later write has a higher version.
     let version: UInt64
     let metadata: LogMetadata?
     let committed: LSN?
@@ -21,7 +21,8 @@ public struct MetadataWrite: Sendable {
     }
 }
 
-/// The two small files beside the segments. Writes may come from several threads; an outdated one is skipped.
+/// Serialises writes to the metadata and commit index files. They may come from several threads; an outdated write is
+/// skipped.
 final class MetadataFiles: Sendable {
     let metadata: MetadataFile
     let mark: CommittedMark

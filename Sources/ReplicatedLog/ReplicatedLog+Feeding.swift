@@ -1,16 +1,17 @@
 import ClusterCore
 
-/// Sending a peer what it lacks. The caller asks whenever its link has room.
+/// Replication to peers is pulled: the caller asks for the next append whenever a peer's link has capacity.
 extension ReplicatedLog {
-    /// What a peer should get next.
+    /// The next AppendEntries for a peer.
     public enum Append {
         case send(AppendRequest, [Batch])
-        /// The batches are no longer in memory: read them (``Log/read(from:bytesMax:)``), which blocks, and ask
-        /// ``isWanted(_:by:)`` before sending those that the request carries.
+        /// The batches are not cached. Read them with the blocking ``Log/read(from:bytesMax:)``, and check
+        /// ``isWanted(_:by:)`` before sending.
         case read(AppendRequest)
     }
 
-    /// Nil when the peer needs nothing, or has to answer first. Say what you sent with ``sent(_:_:to:)``, then ask again.
+    /// The next append for `peer`; nil if it is up to date or a reply is outstanding. Call ``sent(_:_:to:)`` after
+    /// sending, then ask again.
     public func nextAppend(to peer: NodeNumber, bytesMax: Int) -> Append? {
         guard failure == nil, isVoteDurable, let request = raft.nextAppend(to: peer) else { return nil }
         guard request.mayCarryEntries else { return .send(request, []) }
@@ -20,14 +21,14 @@ extension ReplicatedLog {
             ?? .read(request)
     }
 
-    /// Whether the peer still needs what was asked for with `request`. Meanwhile it may have been set back, or the term may
-    /// have ended.
+    /// Whether `request` is still the next append for `peer`. Its next index or the term may have changed during a disk
+    /// read.
     public func isWanted(_ request: AppendRequest, by peer: NodeNumber) -> Bool {
         guard failure == nil, isVoteDurable, let now = raft.nextAppend(to: peer) else { return false }
         return now.prev == request.prev && now.term == request.term && now.mayCarryEntries
     }
 
-    /// - Returns: whether it counts. If not, there is no point in going on now.
+    /// Records that an append was sent. Returns false if the request was stale; the caller should then stop sending.
     @discardableResult
     public func sent(_ request: AppendRequest, _ batches: [Batch], to peer: NodeNumber) -> Bool {
         raft.sent(request, to: peer, through: batches.last?.last ?? request.prev.lsn)
@@ -35,7 +36,7 @@ extension ReplicatedLog {
 }
 
 extension AppendRequest {
-    /// - Parameter batches: those that follow ``prev``.
+    /// The subset of `batches`, which follow ``prev``, that this append may include.
     public func carried(of batches: [Batch]) -> [Batch] {
         passesOnThrough == nil ? batches : batches.filter { mayCarry($0.last) }
     }

@@ -1,27 +1,28 @@
 import ClusterCore
 import NIOCore
 
-/// One node's part in the replicated log: its entries, its vote and the membership on disk, and its say in the agreement.
+/// Runs ``Raft`` on one node's persistent storage: entries, term, vote and membership.
 ///
-/// It keeps one rule for everybody: **what others may hear is on disk before.** A method does all that ``Raft`` asks for, in
-/// Raft's order, and returns what may be sent then (``Output``). Two things become durable later, so that a hung disk does not
-/// block the caller. Entries are not acknowledged until ``durable(_:now:)`` reports them. After a change of the term or the
-/// vote, nothing is sent until ``written(_:_:)`` reports that it is on disk.
+/// It enforces **persist before send**. Each method executes Raft's effects in order and returns what may be sent
+/// (``Output``). Two writes are asynchronous, so that a hung disk does not block the caller. Entries are not
+/// acknowledged until ``durable(_:now:)`` reports them. After a change of term or vote, nothing is sent until
+/// ``written(_:_:)`` reports that it is on disk.
 ///
-/// After the first write that fails it is closed. It takes nothing in and says nothing more, so that another node leads: nobody
-/// knows what the disk has kept.
+/// After a failed write the disk's contents are unknown, so the log ignores all input and sends nothing. Another node
+/// then leads.
 ///
-/// Used by one caller at a time, the agent's loop or a simulation. ``entries`` may be read from any thread.
+/// Not thread-safe, except that ``entries`` may be read from any thread.
 public final class ReplicatedLog {
     public internal(set) var raft: Raft
     public let entries: Log
     public private(set) var metadata: LogMetadata
-    /// Why it is closed; nil while it works.
+    /// The write error that stopped this log; nil while it is healthy.
     public private(set) var failure: WALError?
-    /// Called once, when a write has failed.
+    /// Called once, when the first disk write fails.
     public var onFailure: ((WALError) -> Void)?
-    /// Called before entries are cut off because the cluster went on without this node (``RaftEvent/forceMembership(_:bytes:)``), with the
-    /// first of them. Clients may have been told that they were written. When it throws, the log is closed and keeps them.
+    /// Called with the first LSN to be truncated after a forced recovery elsewhere
+    /// (``RaftEvent/forceMembership(_:bytes:)``). These entries may have been acknowledged to clients. If it throws,
+    /// the log stops and keeps them.
     public var onAbandoned: ((LSN) throws(WALError) -> Void)?
 
     private let files: MetadataFiles
@@ -29,31 +30,31 @@ public final class ReplicatedLog {
     private var marked: LSN
     /// What the next ``MetadataWrite`` must contain.
     private var unwritten: (metadata: Bool, committed: LSN?) = (false, nil)
-    /// Of the last ``MetadataWrite``.
+    /// The version of the latest ``MetadataWrite``.
     private var version: UInt64 = 0
     private var isWriting = false
     /// The version of the write that makes the term and the vote durable; nil when they are.
     private var voteVersion: UInt64?
-    /// What waits for that write. Raft repeats messages that are lost, so only the newest are kept.
+    /// Messages withheld until the term and vote are durable. Raft retransmits, so only the newest are kept.
     private var held = Output()
     private static let heldMessagesMax = 64
 
     /// How large a batch from a peer may be.
     public static let batchBytesMax = 65 << 20
 
-    /// What the caller does next. All that it relies on is on disk.
+    /// The results of a Raft step that the caller must act on. Everything they depend on is already durable.
     public struct Output: Sendable {
         public var messages: [OutboundMessage] = []
         /// Peers for which ``nextAppend(to:bytesMax:)`` may have something.
         public var pump: [NodeNumber] = []
-        /// The new commit index, when it moved.
+        /// The new commit index, if it advanced.
         public var committed: LSN?
         public var notices: [RaftNotice] = []
-        /// Entries were added that are not on disk: ``Log/wake()`` its thread.
+        /// Whether entries were queued for writing. If so, the caller must call ``Log/wake()``.
         public var hasUnwritten = false
     }
 
-    /// - Parameter codec: how this node's own entries are stored.
+    /// - Parameter codec: The compression for entries that this node proposes.
     public init(_ stored: StoredLog, timing: RaftConfiguration, codec: Codec, now: Instant)
         throws(WALError)
     {
@@ -69,8 +70,7 @@ public final class ReplicatedLog {
         self.codec = codec
     }
 
-    /// Who belongs to the cluster, as far as this node was ever told. A node that is still catching up knows more than its own
-    /// entries say.
+    /// The newest membership known from the local log or from peers. While catching up, it may be ahead of the log.
     public var membership: Membership {
         guard let told = metadata.told, told.position.lsn > raft.membershipLSN || raft.membership.members.isEmpty else {
             return raft.membership
@@ -78,22 +78,22 @@ public final class ReplicatedLog {
         return told.membership
     }
 
-    /// Where ``membership`` stands in the log.
+    /// The LSN of the entry that holds ``membership``.
     public var membershipLSN: LSN { max(raft.membershipLSN, metadata.told?.position.lsn ?? .zero) }
 
-    /// The newest membership that is known to be final.
+    /// The newest membership known to be committed.
     public var committedMembership: MembershipRecord? {
         raft.membershipRecords.last { $0.position.lsn <= raft.committed }
     }
 
-    // MARK: In
+    // MARK: Events and messages
 
     public func handle(_ event: RaftEvent, now: Instant) -> Output {
         guard failure == nil else { return Output() }
         return carryOut(raft.handle(event, now: now), arriving: [])
     }
 
-    /// Takes a peer's message in. - Parameter batches: What came with an append.
+    /// Handles a Raft message from a peer. `batches` is the payload of an append.
     public func receive(
         _ message: RaftMessage, batches: [Batch] = [], from peer: NodeNumber, now: Instant
     ) throws(WALError) -> Output {
@@ -110,14 +110,14 @@ public final class ReplicatedLog {
         return carryOut(raft.handle(.message(from: peer, .append(append)), now: now), arriving: batches)
     }
 
-    /// Takes in what ``Log`` says of the disk.
+    /// Handles the log writer's report of a completed or failed sync.
     public func durable(_ notice: DurableNotice, now: Instant) -> Output {
         switch notice.result {
         case .failure(let error):
             close(error)
             return Output()
         case .success(let lsn):
-            // One of an earlier generation speaks of entries that were cut since.
+            // A notice from an earlier generation may refer to truncated entries.
             guard notice.generation == entries.generation, let term = raft.log.term(at: lsn) else { return Output() }
             return handle(.durable(LogPosition(lsn: lsn, term: term)), now: now)
         }
@@ -125,15 +125,15 @@ public final class ReplicatedLog {
 
     // MARK: Proposals
 
-    /// Adds entries as the leader. They must fit one batch: whole transactions, or a single entry of another kind. They are not on
-    /// disk yet; send them to the peers first, which takes longer, and then wake the log. While the disk is too far behind, this
-    /// throws ``WALError/queueFull(queuedBytes:limit:)``.
+    /// Appends entries as the leader. They must fit one batch: whole transactions, or a single entry of another kind.
+    /// The caller should send them to the peers first, which takes longer, and then wake the log writer. Throws
+    /// ``WALError/queueFull(queuedBytes:limit:)`` while the disk lags too far.
     ///
-    /// - Returns: the LSN of the first entry.
+    /// - Returns: The LSN of the first entry.
     public func propose(_ new: [Entry]) throws -> LSN {
         if let failure { throw WALError.failed(cause: failure) }
         guard raft.role == .leader else { throw ProposeError.notLeader(hint: raft.leader) }
-        // Encoded first: what is no batch must not become part of Raft's log.
+        // Encode first, so that entries that cannot form a batch never reach Raft's log.
         let batch = try encode(new, first: raft.last.next, codec: codec)
         try entries.checkRoom(for: batch)
         let descriptor = try raft.propose(count: new.count, bytes: batch.bytes.readableBytes)
@@ -146,15 +146,16 @@ public final class ReplicatedLog {
         return descriptor.first
     }
 
-    /// Adds a membership change. It is in force at once, and final when ``Raft/membershipLSN`` is committed.
+    /// Proposes a membership change. It takes effect immediately, and is final once ``Raft/membershipLSN`` is
+    /// committed.
     public func propose(_ membership: Membership, now: Instant) throws -> Output {
         if let failure { throw WALError.failed(cause: failure) }
         let bytes = try Entry(membership: membership).body.readableBytes
         return carryOut(try raft.propose(membership, bytes: bytes, now: now), arriving: [])
     }
 
-    /// What to answer to a node that wants to join; this node leads. A `change` is to be proposed, and the applicant is welcome when
-    /// it is committed.
+    /// Decides a join request, as the leader. The caller proposes any resulting change, and accepts the node once it is
+    /// committed.
     public func admission(of joining: Member, now: Instant) -> Admission {
         guard raft.noOpCommitted, raft.membershipLSN <= raft.committed else { return .changePending }
         return Admission.decide(joining, into: raft.membership) { raft.isSilent($0, now) }
@@ -166,10 +167,10 @@ public final class ReplicatedLog {
 
     // MARK: Baselines
 
-    /// The local database has been replaced by a copy: the log goes on from there. What it holds after the baseline stays, if it
-    /// holds the baseline's entry. A crash in between leaves the old log or the new one.
+    /// Continues the log from `baseline` after the local database was replaced by a copy. If the log contains the
+    /// baseline's entry, later entries are kept. A crash leaves either the old log or the new one.
     ///
-    /// - Parameter term: The one that the copy's source was in when it knew the baseline to be committed.
+    /// - Parameter term: The term in which the donor knew the baseline to be committed.
     public func install(_ baseline: Baseline, asOf term: Term, now: Instant) -> Output {
         guard failure == nil else { return Output() }
         let event = RaftEvent.provisioned(through: baseline.position, baseline.membership, asOf: term)
@@ -192,9 +193,9 @@ public final class ReplicatedLog {
 
     // MARK: Memberships and commits on disk
 
-    /// Another member tells a membership that is committed. It counts for whom this node talks to; its own entries decide about
-    /// votes.
-    /// - Returns: whether it is news.
+    /// Records a committed membership received from another member. It determines which peers this node connects to;
+    /// voting still follows the local log.
+    /// - Returns: Whether it is newer than the known membership.
     public func told(_ record: MembershipRecord) -> Bool {
         guard failure == nil, record.position.lsn > membershipLSN else { return false }
         metadata.told = record
@@ -202,7 +203,7 @@ public final class ReplicatedLog {
         return true
     }
 
-    /// Keeps the newest committed membership, as soon as its entry is on this disk: purging may take that entry later.
+    /// Copies the newest committed and durable membership into the metadata, because its entry may be purged later.
     private func keepMembership() {
         let kept = metadata.membership?.position.lsn ?? .zero
         guard raft.membershipLSN > kept else { return }
@@ -213,9 +214,9 @@ public final class ReplicatedLog {
         unwritten.metadata = true
     }
 
-    /// Lets the next start know how far the log must reach. Call it now and then; it does not wait for the disk.
+    /// Schedules a write of the commit index, so that recovery knows how far the log must reach. Call it periodically.
     ///
-    /// It fails when somebody has deleted the log's folder, although files that are open can still be written.
+    /// The write also detects a deleted log directory, which writes to open files would not.
     public func markCommitted() {
         let final = min(raft.committed, raft.durable)
         guard voteVersion == nil, final > marked else { return }
@@ -225,14 +226,15 @@ public final class ReplicatedLog {
     /// Whether the metadata on disk is outdated. Entries must not be purged then: it may lack their membership.
     public var hasUnwrittenMetadata: Bool { unwritten.metadata || isWriting }
 
-    /// What to write next; nil if there is nothing, or a write is in flight. Ask after every other call.
+    /// The next metadata write to run; nil if none is needed or one is in flight. Check after each call to another
+    /// method.
     public func nextMetadataWrite() -> MetadataWrite? {
         guard failure == nil, !isWriting, unwritten.metadata || unwritten.committed != nil else { return nil }
         isWriting = true
         return takeUnwritten()
     }
 
-    /// Takes in the result of ``MetadataWrite/run()``, and returns the messages that waited for it.
+    /// Handles the result of ``MetadataWrite/run()`` and returns the messages that waited for it.
     public func written(_ write: MetadataWrite, _ result: Result<Void, WALError>) -> Output {
         isWriting = false
         if case .failure(let error) = result { close(error) }
@@ -261,9 +263,9 @@ public final class ReplicatedLog {
 
     var isVoteDurable: Bool { voteVersion == nil }
 
-    // MARK: Out
+    // MARK: Raft effects
 
-    /// Does what Raft decided, in its order: vote, log, and only then words.
+    /// Executes Raft's effects in the required order: term and vote, then log changes, then messages.
     private func carryOut(_ effects: RaftEffects, arriving: [Batch], baseline: Baseline? = nil) -> Output {
         do throws(WALError) {
             if let state = effects.hardState {

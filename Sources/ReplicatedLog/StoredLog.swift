@@ -2,22 +2,22 @@ import ClusterCore
 import Logging
 import NIOCore
 
-/// A log as opening its directory found it, before the node takes part in anything. Made on any thread; ``ReplicatedLog`` goes on
-/// from here.
+/// A log that has been opened and recovered, but does not run Raft yet. Open it on any thread, then pass it to
+/// ``ReplicatedLog``.
 public struct StoredLog: Sendable {
     public let metadata: LogMetadata
     public let entries: Log
     public let recovery: Recovery
-    /// At most the commit index.
+    /// A lower bound of the commit index.
     public let committed: LSN
     let file: MetadataFile
     let mark: CommittedMark
 
-    /// What lies in a directory.
+    /// Whether a directory contains a log.
     public enum Contents: Sendable, Equatable {
         case nothing
         case log
-        /// Segments without metadata: the node cannot know what it promised with them.
+        /// Segments without a metadata file. They are unusable, because the term and vote are unknown.
         case orphanedSegments
     }
 
@@ -33,7 +33,7 @@ public struct StoredLog: Sendable {
         } catch { throw WALError(error) }
     }
 
-    /// Makes the log of a cluster's first node: its first entry is the membership.
+    /// Creates the log of a cluster's first node, with the membership as its first entry.
     public static func bootstrap(
         in directory: String, log: LogID, identity: Identity, membership: Membership, options: Log.Options,
         logger: Logger
@@ -57,14 +57,14 @@ public struct StoredLog: Sendable {
         try entries.append(batch)
         if case .failure(let error)? = entries.writeHere(bytesMax: .max)?.result { throw error }
         entries.close()
-        // The metadata last: until it is there, there is no log.
+        // Write the metadata last: the log does not exist until that file does.
         try MetadataFile(disk: disk, directory: directory).save(
             LogMetadata(
                 log: log, identity: identity, hardState: HardState(term: start.term, votedFor: identity.number),
                 membership: MembershipRecord(position: start, membership: membership)))
     }
 
-    /// Makes the log of a cluster's first node whose database holds data already. The entries follow the baseline.
+    /// Creates the log of a cluster's first node whose database already has data. Entries will follow `baseline`.
     public static func begin(
         in directory: String, log: LogID, identity: Identity, at baseline: Baseline
     ) throws(WALError) {
@@ -77,13 +77,13 @@ public struct StoredLog: Sendable {
         var metadata = LogMetadata(
             log: log, identity: identity,
             hardState: HardState(term: baseline.position.term, votedFor: identity.number))
-        // Opening the log makes its first segment.
+        // Opening the log installs the baseline and creates the first segment.
         metadata.installing = baseline
         try MetadataFile(disk: disk, directory: directory).save(metadata)
     }
 
-    /// Makes an empty log for a node that was let into a cluster.
-    /// - Parameter membership: As the node was told when it was let in.
+    /// Creates an empty log for a node that has been admitted to a cluster.
+    /// - Parameter membership: The membership in the reply to the join request.
     public static func join(
         in directory: String, log: LogID, identity: Identity, membership: MembershipRecord
     ) throws(WALError) {
@@ -97,7 +97,7 @@ public struct StoredLog: Sendable {
             LogMetadata(log: log, identity: identity, told: membership))
     }
 
-    /// Takes over the log of a release that kept term, vote and identity elsewhere.
+    /// Migrates the log of an earlier release that stored term, vote and identity elsewhere.
     public static func adopt(_ metadata: LogMetadata, in directory: String) throws(WALError) {
         try adopt(metadata, in: directory, disk: PosixDisk())
     }
@@ -106,12 +106,11 @@ public struct StoredLog: Sendable {
         try MetadataFile(disk: disk, directory: directory).save(metadata)
     }
 
-    /// Reads the metadata alone; nil when there is no log.
+    /// Reads a log's metadata without opening the log; nil if there is no log.
     public static func metadata(in directory: String) throws(WALError) -> LogMetadata? {
         try MetadataFile(disk: PosixDisk(), directory: directory).load()
     }
 
-    /// - Parameter onDurable: Called on the log's thread after each sync. See also ``Log/notify(_:)``.
     public static func open(
         _ directory: String, options: Log.Options, logger: Logger,
         onDurable: @escaping @Sendable (DurableNotice) -> Void = { _ in }
@@ -119,7 +118,10 @@ public struct StoredLog: Sendable {
         try open(directory, options: options, logger: logger, disk: PosixDisk(), onDurable: onDurable)
     }
 
-    /// - Parameter writesItself: false for a caller that writes by ``Log/writeHere(bytesMax:)`` alone, as a simulation does.
+    /// Opens and recovers the log in `directory`, and completes an interrupted baseline installation.
+    /// - Parameter writesItself: If false, there is no writer thread and the caller must use
+    ///   ``Log/writeHere(bytesMax:)``.
+    /// - Parameter onDurable: Called on the writer thread after each sync. See also ``Log/notify(_:)``.
     package static func open(
         _ directory: String, options: Log.Options, logger: Logger, disk: any Disk, writesItself: Bool = true,
         onDurable: @escaping @Sendable (DurableNotice) -> Void
@@ -127,7 +129,7 @@ public struct StoredLog: Sendable {
         let file = MetadataFile(disk: disk, directory: directory)
         let mark = CommittedMark(disk: disk, directory: directory)
         guard var metadata = try file.load() else { throw .badMetadata(path: file.path, reason: "it is not there") }
-        // The mark is written now and then; a membership is kept as soon as it is committed.
+        // The commit index file is written only periodically, so the saved committed membership may be newer.
         var committed = max(try mark.load(), metadata.membership?.position.lsn ?? .zero)
         if metadata.installing != nil {
             try SegmentStore(disk: disk, directory: directory, options: options).removeAll()
@@ -149,7 +151,7 @@ public struct StoredLog: Sendable {
             file: file, mark: mark)
     }
 
-    /// The terms of the entries, as Raft needs them.
+    /// The mapping from LSNs to terms that Raft starts with.
     func summary() throws(WALError) -> LogSummary {
         do throws(LogSummaryError) {
             return try LogSummary(
@@ -158,7 +160,7 @@ public struct StoredLog: Sendable {
         } catch { throw .badMetadata(path: file.directory, reason: "the terms of its segments do not rise: \(error)") }
     }
 
-    /// Those in the log, and the one that the metadata has in case its entry was purged.
+    /// The memberships in the log, plus the one in the metadata in case its entry was purged.
     var memberships: [MembershipRecord] {
         let logged = recovery.memberships
         guard let kept = metadata.membership, !logged.contains(where: { $0.position.lsn == kept.position.lsn }) else {

@@ -3,11 +3,11 @@ import Cryptography
 
 /// What can go wrong in the write-ahead log. The description says what happened, where, and what to do next.
 public enum WALError: Error, Hashable, Sendable {
-    /// Bytes that are not a batch; from a peer, or from a file when the place is reported separately.
+    /// A malformed batch from a peer, or from a file whose location is reported separately.
     case invalidBatch(BatchFault)
     /// Entries that cannot be put into one batch, with the reason. A mistake of the caller.
     case invalidEntries(String)
-    /// More than the format or the configuration allows; both in bytes unless `what` says otherwise.
+    /// A limit of the format or the configuration was exceeded. The values are bytes unless `what` names another unit.
     case tooLarge(what: String, actual: Int, limit: Int)
     /// A batch that does not begin right after the last entry of the log.
     case notContiguous(expected: LSN, found: LSN)
@@ -19,30 +19,29 @@ public enum WALError: Error, Hashable, Sendable {
     case io(operation: String, path: String, errno: Int32)
     /// The file system is full (ENOSPC or EDQUOT).
     case diskFull(operation: String, path: String)
-    /// A write or a sync failed earlier; the log takes nothing more until it is opened again.
+    /// An earlier write or sync failed. The log rejects appends until it is reopened.
     indirect case failed(cause: WALError)
-    /// An entry that had been committed is damaged or missing. Nothing was cut.
+    /// Recovery found a committed entry corrupt or missing. Nothing was truncated.
     case corruptCommitted(segment: String, offset: UInt64, lsn: LSN, committed: LSN, reason: String)
-    /// Damage found while reading.
+    /// A read found corruption in a segment file.
     case corrupt(segment: String, offset: UInt64, lsn: LSN, reason: String)
-    /// The file that names the log, its term and its vote cannot be used.
+    /// The metadata file, which holds the log's id, term and vote, is missing or invalid.
     case badMetadata(path: String, reason: String)
     /// A file written by a newer version of this software.
     case newerFormat(path: String, version: UInt32)
     /// The log is encrypted, and the key is missing.
     case unknownKey(path: String, key: KeyID)
-    /// The entry is no longer kept; the log begins at `first`.
+    /// The requested entry was purged; the log begins at `first`.
     case purged(requested: LSN, first: LSN)
-    /// The entry is not there yet; the log ends at `last`.
+    /// The requested entry does not exist yet; the log ends at `last`.
     case beyondEnd(requested: LSN, last: LSN)
     /// A reader at `position` would need transactions that are no longer kept: everything up to `purged` is gone.
     case positionPurged(position: GTIDPosition, purged: GTIDState)
-    /// A batch is kept or cut whole.
+    /// A truncation would split a batch.
     case notOnBatchBoundary(after: LSN, batchFirst: LSN, batchLast: LSN)
-    /// The log was closed.
     case closed
 
-    /// Wraps a failed system call; a full disk has its own case because its remedy is another.
+    /// Wraps a failed system call. A full disk has its own case because it needs a different remedy.
     init(_ error: DiskError) {
         if error.isDiskFull {
             self = .diskFull(operation: error.operation, path: error.path)

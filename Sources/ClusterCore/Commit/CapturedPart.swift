@@ -1,14 +1,14 @@
-/// What the capture has read: a transaction, a piece of one, or what the server says of the one before.
+/// The kind of item that the binlog capture has read: a whole transaction, a fragment or a marker.
 public enum CapturedPart: Sendable, Hashable {
-    /// All of it.
+    /// A complete transaction.
     case whole
     /// A large transaction comes as `first`, any number of `middle`, `last`, with the same GTID and with nothing between.
     case first, middle, last
-    /// The pieces so far are void and no more will come: the server died while it wrote the transaction, which it
-    /// has not. There are no events.
+    /// The server died while writing the transaction and never committed it, so its fragments are void. Carries no
+    /// events.
     case abandoned
-    /// No transaction: the server could not write all changes of the one before, which has the same GTID, to its binlog. That happens
-    /// with tables outside InnoDB, whose changes cannot be undone. There are no events.
+    /// A binlog incident: the server could not log all changes of the previous transaction, which has the same GTID.
+    /// This happens with non-transactional tables. Carries no events.
     case incident
 
     public var endsTransaction: Bool { self == .whole || self == .last }

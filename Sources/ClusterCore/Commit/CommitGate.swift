@@ -1,51 +1,51 @@
 import DequeModule
 
-/// Decides which of a server's transactions go into the log, and when the server may commit them: as soon as the log has committed them
-/// in the term in which they were proposed. (I1)
+/// Decides which captured transactions are proposed to the log, and when the server gets its semi-sync ACK: once they
+/// are committed in the term in which they were proposed. (I1)
 ///
-/// A pure value. Each event is a method, and what it returns is to be done at once. The captures and the simulator run the same one.
-/// Nothing is allocated for a commit.
+/// A pure state machine, shared by production and the simulator. The caller must act on each result immediately. A
+/// commit allocates nothing.
 public struct CommitGate: Sendable {
-    /// Whether the server waits for acknowledgements. A Galera cluster has committed what is read from it.
+    /// Whether the server waits for semi-sync ACKs. False for Galera, which commits before the capture reads.
     private let holdsCommits: Bool
-    /// `wal.batch_size`
+    /// The maximum number of transactions per batch (`wal.batch_size`).
     public var batchEntriesMax: Int
 
-    /// In which the connection was made; nil without one. An LSN means the same transaction only as long as this node leads that term.
+    /// The Raft term in which the binlog connection was opened; nil while disconnected. LSNs identify transactions only
+    /// while this node leads that term.
     private var term: Term?
-    /// What the log holds; a transaction that comes again is not proposed again.
+    /// The GTID position at the end of the log. Transactions that it covers are not proposed again.
     public private(set) var logged = GTIDPosition()
-    /// How far this connection has read. The GTIDs of a domain only rise.
+    /// The GTID position read on the current binlog connection. It only advances.
     private var read = GTIDPosition()
-    /// The last LSN that may belong to this server. What the log had before is committed when this is.
+    /// The highest LSN that may hold a transaction from this server. Once it commits, all logged ones are committed.
     private var end = LSN.zero
     private var committed = LSN.zero
-    /// What the server waits for, in the order of its binlog; at the end what is gathered for the next batch.
+    /// Captured transactions that are not yet committed, in binlog order. The last `gathered` form the next batch.
     private var waiting: Deque<Waiting> = []
     public private(set) var waitingBytes = 0
     private var gathered = 0
     private var gatheredBytes = 0
-    /// A piece of a transaction is a batch of its own.
+    /// Whether the next batch holds a transaction fragment, which cannot share a batch.
     private var gathersPiece = false
 
-    /// What it waited for when a connection ended, in the order of its binlog. Whatever of that is committed by the time of the next
-    /// one, the server does not send again, and still waits for.
+    /// Transactions that awaited an ACK when a connection closed, in binlog order. If they commit before the reconnect,
+    /// the server does not resend them but still waits.
     private var unanswered: [Transaction] = []
-    /// The last acknowledgement, to be sent again after a reconnect: the server may not have heard it, and does not ask twice. It means
-    /// nothing to a server that was restarted or demoted since: its binlog may have begun anew, and would take it as an ACK of what it
-    /// has not even written.
+    /// The last ACK, repeated after a reconnect because it may have been lost. It must be dropped if the server
+    /// restarts or is demoted: after a binlog reset it would acknowledge transactions not yet written.
     private var lastAcknowledged: SourcePosition?
-    /// To be acknowledged as soon as this leader may confirm anything.
+    /// A binlog position to acknowledge as soon as this leader may acknowledge commits.
     private var owed: SourcePosition?
     private var holds: Holds = []
 
     private struct Waiting {
-        /// ``LSN/limit`` until it is in the log.
+        /// The LSN that must commit before the ACK; ``LSN/limit`` until the transaction is proposed.
         var lsn: LSN
         let transaction: Transaction
     }
 
-    /// Above this much captured and not yet committed the server is read no further; below half of it, it is read again.
+    /// The uncommitted backlog at which binlog reading pauses. It resumes below half of this.
     static let backlogBytesMax = 32 << 20
     static let batchBytesMax = 1 << 20
 
@@ -54,10 +54,10 @@ public struct CommitGate: Sendable {
         self.batchEntriesMax = batchEntriesMax
     }
 
-    /// Everything that was captured is committed, on this connection and before.
+    /// Whether all transactions captured on this and earlier connections are committed.
     public var isIdle: Bool { waiting.isEmpty && committed >= end }
     public var waitingCount: Int { waiting.count }
-    /// The first and the last transaction that wait.
+    /// The GTIDs of the oldest and newest captured transactions that are not yet committed.
     public var waitingGTIDs: (first: GTID, last: GTID)? {
         guard let first = waiting.first, let last = waiting.last else { return nil }
         return (first.transaction.gtid, last.transaction.gtid)
@@ -65,10 +65,12 @@ public struct CommitGate: Sendable {
 
     // MARK: Connections
 
-    /// A connection is made at the quorum-committed position: the server takes it as an ACK of everything before it. (I7)
+    /// Records a new binlog connection. It must start at the quorum-committed position, which the server treats as an
+    /// ACK of everything before it. (I7)
     ///
-    /// - Parameter logged: the position at the end of the log, which is at `end`.
-    /// - Parameter acknowledging: the last committed transaction of a server that an earlier process of this agent left waiting.
+    /// - Parameter logged: The GTID position at `end`, the log's last LSN.
+    /// - Parameter committed: The last committed transaction, if a previous agent process left the server waiting for
+    ///   its ACK.
     public mutating func attach(
         at start: GTIDPosition, logged: GTIDPosition, end: LSN, in term: Term,
         acknowledging committed: SourcePosition? = nil
@@ -80,10 +82,10 @@ public struct CommitGate: Sendable {
         unanswered.removeAll { start.covers($0.gtid) }
     }
 
-    /// The connection has ended. Commits go on waiting at the server.
+    /// Records that the binlog connection closed. The server's commits keep waiting for their ACKs.
     public mutating func disconnect() {
         waiting.removeLast(gathered)
-        // What was read again stands before what was not.
+        // Keep binlog order: transactions reread on this connection precede the remaining unanswered ones.
         unanswered.removeAll { read.covers($0.gtid) }
         unanswered.insert(contentsOf: waiting.lazy.map(\.transaction).filter(\.ackWanted), at: 0)
         waiting.removeAll()
@@ -92,7 +94,7 @@ public struct CommitGate: Sendable {
         holds.remove(.backlog)
     }
 
-    /// The server is a primary no more, or another process: it waits for nothing that is known here.
+    /// Forgets all pending ACKs, because the server was demoted or restarted.
     public mutating func detach() {
         disconnect()
         (unanswered, lastAcknowledged, owed) = ([], nil, nil)
@@ -103,9 +105,9 @@ public struct CommitGate: Sendable {
     public struct Transaction: Sendable, Hashable {
         public var gtid: GTID
         public var part: CapturedPart
-        /// Where it ends in the server's binlog.
+        /// The binlog position at which the transaction ends.
         public var position: SourcePosition
-        /// Whether the server waits for the answer to it.
+        /// Whether the server requested a semi-sync ACK for the transaction.
         public var ackWanted: Bool
         public var bytes: Int
 
@@ -115,17 +117,17 @@ public struct CommitGate: Sendable {
         }
     }
 
-    /// What is to be done with a transaction.
+    /// What the caller must do with a captured transaction.
     public enum Intake: Sendable, Hashable {
-        /// Propose what is gathered, as one batch; then ask again.
+        /// Propose the pending batch, then submit the transaction again.
         case proposeFirst
-        /// Gather it for the next batch.
+        /// Add the transaction to the pending batch.
         case gather
-        /// Nothing: the log has it already, or it is void.
+        /// Ignore the transaction: it is already in the log, or was abandoned.
         case skip
-        /// Raise the alarm: only this server has some of its changes.
+        /// Raise an alarm: some of the transaction's changes exist only on this server.
         case reportIncident
-        /// End the connection: the server is not as it must be.
+        /// Close the binlog connection, because the server is misconfigured.
         case end(reason: String)
     }
 
@@ -133,13 +135,14 @@ public struct CommitGate: Sendable {
         guard term != nil, transaction.part != .abandoned else { return .skip }
         if transaction.part == .incident {
             guard gathered == 0 else { return .proposeFirst }
-            // The server waits for the answer to its transaction at the end of this event.
+            // The server expects the transaction's ACK at the end position of the incident event.
             awaitLogged(transaction)
             return holdsCommits ? .reportIncident : .skip
         }
         if read.covers(transaction.gtid) {
             guard holdsCommits else { return .skip }
-            // Possible with `gtid_seq_no` while `gtid_strict_mode` is off. To the log this would be a transaction that it has.
+            // `gtid_seq_no` can reuse a sequence number while `gtid_strict_mode` is off. The log would drop the
+            // transaction as a duplicate.
             return .end(
                 reason: "it wrote \(transaction.gtid) behind a later transaction; gtid_strict_mode must be ON")
         }
@@ -163,17 +166,17 @@ public struct CommitGate: Sendable {
             && gatheredBytes + transaction.bytes <= Self.batchBytesMax
     }
 
-    /// The log has it: to be acknowledged when, or as soon as, it is committed.
+    /// Queues the ACK for a transaction that is already in the log, to be sent once it is committed.
     private mutating func awaitLogged(_ transaction: Transaction) {
         guard transaction.ackWanted else { return }
         waiting.append(Waiting(lsn: end, transaction: transaction))
         waitingBytes += transaction.bytes
     }
 
-    /// Whether what is gathered may go into the log of a node that leads `leading`. (I1)
+    /// Whether the pending batch may be proposed: this node must still lead the term in which it connected. (I1)
     public func mayPropose(leading: Term?) -> Bool { term != nil && leading == term }
 
-    /// What was gathered is in the log, from `first` on.
+    /// Records that the pending batch was appended to the log, starting at LSN `first`.
     public mutating func proposed(at first: LSN) {
         var lsn = first
         for index in (waiting.count - gathered)..<waiting.count {
@@ -188,10 +191,10 @@ public struct CommitGate: Sendable {
 
     // MARK: Acknowledgements
 
-    /// The log is committed through `lsn`.
+    /// Records that the log is committed through `lsn`.
     ///
-    /// - Parameter confirming: the term that this node leads and may confirm writes in; nil when there is none.
-    /// - Returns: through where the server may commit; nil when nothing is new.
+    /// - Parameter confirming: The term in which this node may acknowledge commits as leader, or nil.
+    /// - Returns: The binlog position to acknowledge; nil if no ACK is due.
     public mutating func committed(through lsn: LSN, confirming: Term?) -> SourcePosition? {
         guard term != nil, confirming == term else { return nil }
         committed = lsn
@@ -206,16 +209,16 @@ public struct CommitGate: Sendable {
         return last
     }
 
-    // MARK: Reading
+    // MARK: Backpressure
 
-    /// Why the server is not read; its commits wait meanwhile.
+    /// The reasons for which binlog reading is paused, which makes the server's commits wait.
     public struct Holds: OptionSet, Sendable, Hashable {
         public let rawValue: UInt8
         public init(rawValue: UInt8) { self.rawValue = rawValue }
 
         /// Too much is captured and not yet committed, or not yet on this node's disk.
         public static let backlog = Holds(rawValue: 1)
-        /// There is no room for more in the log, or on its disk.
+        /// The log has reached its size limit, or its disk is full.
         public static let disk = Holds(rawValue: 2)
         /// Followers are too far behind with applying.
         public static let appliers = Holds(rawValue: 4)
@@ -223,19 +226,21 @@ public struct CommitGate: Sendable {
         public static let schemaFiles = Holds(rawValue: 8)
     }
 
-    /// Whether commits wait on purpose.
+    /// Whether binlog reading is paused, so that commits are delayed deliberately.
     public var isHeld: Bool { !holds.isEmpty }
     public var hasBacklog: Bool { holds.contains(.backlog) }
 
-    /// - Returns: whether the server is read from now on; nil when that is as before.
+    /// Sets or clears a reason to pause binlog reading.
+    /// - Returns: true to resume reading, false to pause, nil for no change.
     public mutating func hold(_ hold: Holds, _ isOn: Bool) -> Bool? {
         let was = isHeld
         if isOn { holds.formUnion(hold) } else { holds.subtract(hold) }
         return isHeld == was ? nil : was
     }
 
-    /// - Parameter queuedBytes: what this node's disk has not written yet. The followers may be quicker, and commit it before.
-    /// - Returns: as ``hold(_:_:)``.
+    /// Pauses or resumes binlog reading according to the backlog.
+    /// - Parameter queuedBytes: Bytes not yet on the local disk. Faster followers may already have committed them.
+    /// - Returns: true to resume reading, false to pause, nil for no change.
     public mutating func weigh(queuedBytes: Int) -> Bool? {
         let bytes = max(waitingBytes, queuedBytes)
         if bytes > Self.backlogBytesMax { return hold(.backlog, true) }

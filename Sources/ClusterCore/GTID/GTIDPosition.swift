@@ -12,7 +12,7 @@ public struct GTIDPosition: Hashable, Sendable, CustomStringConvertible {
         self.init(gtids)
     }
 
-    /// One GTID a domain, in the order of the domains.
+    /// The last GTID of each domain, sorted by domain.
     public var gtids: [GTID] { last.values.sorted { $0.domain < $1.domain } }
     public var isEmpty: Bool { last.isEmpty }
     public var description: String { gtids.map(\.description).joined(separator: ",") }

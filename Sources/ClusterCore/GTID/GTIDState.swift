@@ -1,4 +1,4 @@
-/// Who wrote how far: the last sequence number of each (domain, server), as in `gtid_binlog_state`.
+/// The last sequence number of each (domain, server), as in `gtid_binlog_state`.
 public struct GTIDState: Hashable, Sendable, CustomStringConvertible {
     private struct Key: Hashable {
         let domain: UInt32
@@ -34,7 +34,7 @@ public struct GTIDState: Hashable, Sendable, CustomStringConvertible {
     public mutating func advance(to other: GTIDState) { for gtid in other.gtids { advance(to: gtid) } }
 }
 
-/// As its text.
+/// A GTID state is encoded as a string in the format of `gtid_binlog_state`.
 extension GTIDState: Codable {
     public init(from decoder: any Decoder) throws {
         let container = try decoder.singleValueContainer()

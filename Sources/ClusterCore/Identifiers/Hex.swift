@@ -1,4 +1,4 @@
 extension Sequence<UInt8> {
-    /// Two lower-case digits a byte.
+    /// The bytes as lower-case hexadecimal digits.
     package var hex: String { map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined() }
 }

@@ -6,12 +6,12 @@ public struct LSN: RawRepresentable, Hashable, Sendable, Codable, Comparable, Cu
     public init(_ rawValue: UInt64) { self.rawValue = rawValue }
 
     public static let zero = LSN(0)
-    /// Above this no entry can be: it leaves room to count on without overflow. Readers of bytes refuse what is above.
+    /// The highest valid LSN, low enough that arithmetic cannot overflow. Decoders reject higher values.
     public static let limit = LSN(UInt64(Int64.max))
 
     public var description: String { String(rawValue) }
     public var next: LSN { LSN(rawValue + 1) }
-    /// The LSN before this one; ``zero`` has none and stays itself.
+    /// The preceding LSN, saturating at ``zero``.
     public var previous: LSN { LSN(rawValue == 0 ? 0 : rawValue - 1) }
 
     public static func < (a: LSN, b: LSN) -> Bool { a.rawValue < b.rawValue }

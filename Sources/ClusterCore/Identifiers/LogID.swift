@@ -1,11 +1,11 @@
-/// Names one log on one disk, for ever. A host that lost its disk comes back with another.
+/// The permanent, unique id of one node's log. A host that lost its disk returns with a new id.
 ///
-/// A vote belongs to a log: what a log has confirmed counts towards a majority only as long as it exists.
+/// A vote belongs to a log: its acknowledgements count towards a quorum only while it exists.
 public struct LogID: Hashable, Sendable, Codable, CustomStringConvertible {
-    /// 16 hexadecimal digits.
+    /// The id as 16 hexadecimal digits.
     public let description: String
 
-    /// - Parameter value: drawn at random by the caller.
+    /// - Parameter value: A random number supplied by the caller.
     public init(_ value: UInt64) {
         let digits = String(value, radix: 16)
         description = String(repeating: "0", count: 16 - digits.count) + digits

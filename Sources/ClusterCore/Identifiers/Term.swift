@@ -6,17 +6,17 @@ public struct Term: RawRepresentable, Hashable, Sendable, Codable, Comparable, C
     public init(_ rawValue: UInt64) { self.rawValue = rawValue }
 
     public static let zero = Term(0)
-    /// Above this no term can be: it leaves room for elections and eras to come. Readers of bytes refuse what is above.
+    /// The highest valid term, low enough that later elections cannot overflow. Decoders reject higher values.
     public static let limit = Term(1 << 62)
 
     public var description: String { String(rawValue) }
     public var next: Term { Term(rawValue + 1) }
 
-    /// Terms come in eras of about a million. A membership that was forced by a sole survivor begins a new one, so that no election among
-    /// those it left behind can reach its term.
+    /// The term's high bits; an era spans about a million terms. A forced recovery starts a new era, so that elections
+    /// among the excluded members cannot reach its term.
     public var era: UInt64 { rawValue >> Self.eraBits }
     public var nextEra: Term { Term((era + 1) << Self.eraBits) }
-    /// No ordinary election has such a term.
+    /// Whether this is the first term of an era, which only a forced recovery or a site takeover uses.
     var beginsEra: Bool { era > 0 && rawValue == era << Self.eraBits }
     private static let eraBits: UInt64 = 20
 

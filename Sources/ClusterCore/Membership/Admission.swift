@@ -1,24 +1,24 @@
-/// What a leader answers to a node that wants to join.
+/// The leader's decision on a join request.
 ///
-/// A node that lost its log comes back under its old id with a new log. It is a new member then, without a vote until it has
-/// caught up: whatever the old log confirmed is gone, and a majority that counted on it must not count this one.
+/// A node that lost its log rejoins under its old id as a new member, without a vote until it has caught up. The
+/// entries that it acknowledged are gone, so it must not count in quorums that relied on them.
 public enum Admission: Sendable, Hashable {
-    /// It is a member already: the answer to its first attempt was lost.
+    /// The node is already a member; the reply to its first join request was lost.
     case known(NodeNumber)
-    /// It becomes one with this change.
+    /// The node joins through this membership change, with this number.
     case change(to: Membership, NodeNumber)
-    /// Another change is not committed yet; what it says may be taken back.
+    /// The node must retry, because another membership change is not yet committed.
     case changePending
-    /// The log that it had before was heard of a moment ago. Ask again when it has been silent for an election timeout.
+    /// The member that this node replaces answered recently. Retry once it has been silent for an election timeout.
     case awaitSilence
-    /// Another node of that id is running, elsewhere.
+    /// A node with the same id is running at another address.
     case idIsTaken(Member)
     case addressIsTaken(Member)
     case clusterIsFull
 
-    /// - Parameters:
-    ///   - joining: The applicant. Its number is ignored, and its role is what it wants to be in the end.
-    ///   - isSilent: Whether nothing was heard of a member for an election timeout.
+    /// - Parameter joining: The node that asks to join. Its number is ignored, and its role is the one it wants after
+    ///   catching up.
+    /// - Parameter isSilent: Whether a member has not answered for an election timeout.
     public static func decide(
         _ joining: Member, into membership: Membership, isSilent: (NodeNumber) -> Bool
     ) -> Admission {

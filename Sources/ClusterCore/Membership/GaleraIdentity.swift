@@ -1,12 +1,13 @@
-/// Which Galera cluster a bridge's member stands beside, noted in the membership when it joins.
+/// Identifies the Galera cluster that a bridge member serves. Recorded in the membership when it joins.
 public struct GaleraIdentity: Sendable, Hashable, Codable {
-    /// `wsrep_cluster_state_uuid`: a rebuilt cluster has another one.
+    /// The cluster's `wsrep_cluster_state_uuid`, which changes if it is rebuilt.
     public var stateID: String
-    /// `wsrep_gtid_domain_id`: the domain of what this cluster itself writes.
+    /// The cluster's `wsrep_gtid_domain_id`: the GTID domain of its own writes.
     public var domain: UInt32
-    /// `gtid_binlog_state` when it joined. What lies at or before it is not in the log and is not expected there.
+    /// The cluster's `gtid_binlog_state` when it joined. Transactions up to this state are not expected in the log.
     public var baseline: String
-    /// Orphans that an administrator has dealt with, in the same form: this cluster alone has them, and they are never shipped.
+    /// The GTID state of orphan transactions that an administrator has accepted. Only this cluster has them, and they
+    /// are never replicated.
     public var accepted: String?
 
     public init(stateID: String, domain: UInt32, baseline: String, accepted: String? = nil) {
@@ -21,14 +22,14 @@ public struct GaleraIdentity: Sendable, Hashable, Codable {
 }
 
 extension Membership {
-    /// What the clusters of all members held before the log began to carry their writes: each must have it.
+    /// The combined GTID state of all Galera sites before they joined the bridge. Every site must contain it.
     public var galeraBaseline: GTIDState {
         var state = GTIDState()
         for member in members { if let galera = member.galera { state.advance(to: galera.baselineState) } }
         return state
     }
 
-    /// What need not be in the log: the baselines, and accepted orphans.
+    /// The GTIDs that a Galera site may have although the log lacks them: baselines and accepted orphans.
     public var galeraKnown: GTIDState {
         var state = galeraBaseline
         for member in members { if let galera = member.galera { state.advance(to: galera.acceptedState) } }

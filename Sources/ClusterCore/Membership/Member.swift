@@ -1,4 +1,4 @@
-/// What a member is to the cluster.
+/// A member's role: whether it votes, and whether it has a database.
 public enum Role: String, Sendable, Hashable, Codable, CaseIterable {
     /// Votes and has a database.
     case voter
@@ -28,15 +28,15 @@ public struct Member: Sendable, Hashable, Codable {
     public var address: String
     /// `host:port` of the HTTP API; empty when it is switched off.
     public var api: String
-    /// A learner that becomes a voter, or a witness, once it has caught up.
+    /// The role to which this learner is promoted once it has caught up.
     public var promoteTo: Role?
-    /// The Galera cluster that it stands beside, for a member of a bridge.
+    /// The Galera cluster that this member serves, if it belongs to a bridge.
     public var galera: GaleraIdentity?
-    /// A bridge's learner that votes only while the leadership changes sites.
+    /// Set on a bridge learner that votes temporarily, while leadership moves between sites.
     public var voteIsLent: Bool?
-    /// Present while the Galera nodes of its site may be writable, on a bridge with automatic failover.
+    /// The site's write lease on a bridge with automatic failover. Present while its Galera nodes may be writable.
     public var lease: LeaseRecord?
-    /// The log that its vote belongs to; nil for a member that was added by a release without log ids.
+    /// The id of the member's log, to which its vote is tied; nil if an older release added the member.
     public var log: LogID?
 
     public init(

@@ -1,13 +1,14 @@
 /// Who belongs to the cluster. Changed by one member at a time, so that any two successive majorities overlap
 /// (Ongaro's thesis, section 4.1).
 public struct Membership: Sendable, Hashable, Codable {
-    /// In the order of their numbers.
+    /// All members, sorted by node number.
     public private(set) var members: [Member]
-    /// The number given out last; nil in memberships of releases that did not note it.
+    /// The most recently assigned node number; nil in memberships from older releases.
     private var lastNumber: NodeNumber?
-    /// The site whose members vote, while those of the others stand by. Nil: each member has the role that it joined with.
+    /// The site whose members vote; all others are standby sites. If nil, each member keeps the role that it joined
+    /// with.
     public var primarySite: String?
-    /// The witness with whose vote a site that stands by takes over by itself. Nil: a person decides.
+    /// The witness whose vote lets a standby site take over automatically. If nil, site failover is manual.
     public var arbiter: NodeNumber?
 
     public init(_ members: [Member] = []) {
@@ -30,9 +31,9 @@ public struct Membership: Sendable, Hashable, Codable {
     public subscript(number: NodeNumber) -> Member? { members.first { $0.number == number } }
     public subscript(id id: String) -> Member? { members.first { $0.id == id } }
 
-    /// Those whose vote and whose disk count, witnesses included.
+    /// The members that count towards the quorum, including witnesses.
     public var voters: [Member] { members.filter(\.role.votes) }
-    /// How many voters a decision needs.
+    /// The number of voters that form a majority.
     public var quorum: Int { voters.count / 2 + 1 }
 
     /// The same membership with `member` added, or put in the place of the one with its number.
@@ -53,7 +54,7 @@ public struct Membership: Sendable, Hashable, Codable {
         return changed
     }
 
-    /// Whether at most one voter is added, removed or changed between the two.
+    /// Whether this membership differs from `old` by at most one voter.
     public func isOneStep(from old: Membership) -> Bool {
         let now = Set(voters.map(\.number))
         let before = Set(old.voters.map(\.number))

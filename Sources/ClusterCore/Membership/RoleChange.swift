@@ -1,4 +1,4 @@
-/// Why a member cannot have another role.
+/// Why a member's role cannot be changed.
 public struct RoleChangeRefusal: Error, Hashable, Sendable {
     public let reason: String
 }

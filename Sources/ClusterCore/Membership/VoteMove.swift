@@ -1,16 +1,16 @@
-/// How votes and leadership get to another site: one vote at a time.
+/// Plans the move of votes and leadership to a new primary site, one vote at a time.
 ///
-/// Until the leadership moves, the members elsewhere have a majority without the site, and soon after it, the site has one of its own. So
-/// a line that breaks meanwhile stops nobody for long. Whoever leads goes on where the last leader ended.
+/// The old site keeps a majority until leadership moves, and the new site gains one soon after, so a link failure
+/// stalls the cluster only briefly. Each step follows from the membership, so any leader can continue the move.
 public enum VoteMove {
     public enum Step: Hashable, Sendable {
         case change(Member)
-        /// A member of the primary site should lead.
+        /// Transfer leadership to a member of the primary site.
         case handOver
     }
 
+    /// The next step in moving votes to the primary site; nil if the move is complete or must wait.
     /// - Parameter isReady: Whether a member has caught up.
-    /// - Returns: nil when nothing can be done now, or nothing is left to do.
     public static func next(
         _ membership: Membership, leader: NodeNumber, isReady: (Member) -> Bool
     ) -> Step? {
@@ -30,15 +30,15 @@ public enum VoteMove {
             return here == 0 ? nil : .handOver
         }
         guard var last = elsewhere.last else { return promotion }
-        // A witness at a third place is within reach of either site.
+        // A witness at a third site is reachable from both, so it counts towards the new site's majority.
         let places = Set(elsewhere.map(\.site))
         let near = here + voters.count { $0.role == .witness && !places.contains($0.site) }
         if let promotion, near + 1 > (voters.count + 1) / 2 { return promotion }
         if near > voters.count / 2 {
-            // With fewer voters, the cluster could lose none.
+            // Keep three voters, or the cluster could not survive the loss of one.
             if voters.count <= 3 { return nil }
         } else if here == 1, !waiting.isEmpty {
-            // A single host must not be the only one that confirms writes while its neighbours catch up.
+            // Do not leave one host as the whole quorum while the rest of its site catches up.
             return promotion
         }
         (last.role, last.promoteTo) = (.learner, .voter)
@@ -47,10 +47,11 @@ public enum VoteMove {
 }
 
 extension Membership {
-    /// Whether the members of this site only follow for now.
+    /// Whether `site` is a standby site, that is, another site is the primary.
     public func standsBy(_ site: String) -> Bool { primarySite.map { $0 != site } ?? false }
 
-    /// The same with another site as the primary one. Its learners are to vote, unless some there were meant to and others not.
+    /// This membership with `site` as the primary site. If the site has no current or designated voter, all its hosts
+    /// are marked for promotion.
     public func moving(to site: String) -> Membership {
         var changed = self
         changed.primarySite = site
@@ -63,21 +64,22 @@ extension Membership {
         return changed
     }
 
-    /// Those with a database. A witness is a learner while it catches up.
+    /// The members at `site` that have a database. Excludes a witness that is still catching up as a learner.
     public func hosts(at site: String) -> [Member] {
         members.filter { $0.site == site && ($0.promoteTo ?? $0.role).hasDatabase }
     }
 
-    /// The sites whose ordinary servers do not vote, and are not about to; sorted.
+    /// The sorted names of the non-primary sites that have non-Galera learners and no voting database.
     public var standbySites: [String] {
         Set(members.lazy.filter { $0.role == .learner && $0.promoteTo != .witness && $0.galera == nil }.map(\.site))
             .filter { site in !site.isEmpty && site != primarySite && !hosts(at: site).contains { $0.role == .voter } }
             .sorted()
     }
 
-    /// After the loss of the majority: `survivor` is the only voter. The others vote again once they have caught up.
+    /// The membership after a forced recovery: `survivor` is the only voter, and the others regain their votes once
+    /// caught up.
     ///
-    /// - Parameter site: the primary one from now on. If its members only followed before, they are to vote, too.
+    /// - Parameter site: The new primary site. If it was a standby site, its hosts will vote too.
     public func recovered(by survivor: NodeNumber, site: String?) -> Membership {
         var changed = site.map(moving(to:)) ?? self
         if site == nil, primarySite != nil { changed.primarySite = self[survivor]?.site }

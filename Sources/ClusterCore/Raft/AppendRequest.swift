@@ -1,15 +1,15 @@
-/// The head of the append that a peer should get next.
+/// Describes the next AppendEntries to send to a peer. The caller attaches the batches.
 public struct AppendRequest: Sendable, Hashable {
     public let term: Term
-    /// The batches that follow this entry may be attached.
+    /// The entry before the first batch to send (Raft's prevLogIndex and prevLogTerm).
     public let prev: LogPosition
     public let commit: LSN
-    /// False: send it without batches.
+    /// If false, the append must be sent without batches.
     public let mayCarryEntries: Bool
-    /// Of a site's feeder: no batch may end after this entry.
+    /// The highest LSN that a standby site's feeder may forward; nil if the leader sends the append.
     public var passesOnThrough: LSN?
 
-    /// Without batches.
+    /// The AppendEntries message for this request, without batches.
     public var head: AppendEntries {
         AppendEntries(term: term, prev: prev, batches: [], commit: commit, isPassedOn: passesOnThrough != nil)
     }

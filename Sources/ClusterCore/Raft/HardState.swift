@@ -1,4 +1,4 @@
-/// What a node must never forget (Raft, figure 2: "persistent state on all servers"), besides its log.
+/// The term and vote that a node must persist (Raft, figure 2: "persistent state on all servers").
 public struct HardState: Sendable, Hashable, Codable {
     /// The latest term this node has seen.
     public var term: Term

@@ -9,19 +9,20 @@ public struct TermRun: Sendable, Hashable {
     }
 }
 
-/// Why a ``LogSummary`` cannot be.
+/// Why the arguments for a ``LogSummary`` are invalid.
 public enum LogSummaryError: Error, Hashable {
     /// The runs do not rise in LSN and term, or do not start right after the base, or lie beyond the last LSN.
     case runsOutOfOrder(base: LogPosition, runs: [TermRun], last: LSN)
 }
 
-/// All that Raft needs to know of a log: which LSNs belong to which term. Its size is that of the terms, not of the log.
+/// The mapping from LSNs to terms, which is all that Raft knows of a log. Its size grows with the number of terms, not
+/// entries.
 public struct LogSummary: Sendable, Hashable {
     /// The entry before the first one kept; ``LogPosition/zero`` when nothing was ever removed.
     public private(set) var base: LogPosition
-    /// In the order of the log; the first starts right after the base.
+    /// Where each term begins, in log order. The first run starts right after the base.
     public private(set) var runs: [TermRun]
-    /// The last entry's LSN; the base's when there is none.
+    /// The last entry's LSN, or the base LSN if the log is empty.
     public private(set) var last: LSN
 
     /// An empty log.
@@ -48,7 +49,7 @@ public struct LogSummary: Sendable, Hashable {
     public var lastTerm: Term { runs.last?.term ?? base.term }
     public var end: LogPosition { LogPosition(lsn: last, term: lastTerm) }
 
-    /// The term of the entry at `lsn`; nil when the log does not reach there, or no longer.
+    /// The term of the entry at `lsn`; nil if it is beyond the end or was purged.
     public func term(at lsn: LSN) -> Term? {
         guard lsn <= last, lsn >= base.lsn else { return nil }
         if let run = runs.last, lsn >= run.first { return run.term }
@@ -57,15 +58,15 @@ public struct LogSummary: Sendable, Hashable {
 
     public func contains(_ position: LogPosition) -> Bool { term(at: position.lsn) == position.term }
 
-    /// The terms of the entries from `first`, which is listed as if its run began there, through `last`.
+    /// The term runs that cover `first` through `last`. The first run is clipped to start at `first`.
     func runs(from first: LSN, through last: LSN) -> [TermRun] {
         guard let term = term(at: first) else { return [] }
         return [TermRun(first: first, term: term)] + runs.filter { $0.first > first && $0.first <= last }
     }
 
-    /// The last entry that is also in another log, which has these runs up to `last`; nil when there is none among them.
+    /// The last entry shared with another log, given that log's term runs up to `last`; nil if they include none.
     ///
-    /// Two logs with entries of the same term have them in common until one of the two runs ends (Raft, section 5.3).
+    /// Two logs with entries of the same term agree until one of the two runs ends (Raft, section 5.3).
     func lastCommon(with others: [TermRun], through last: LSN) -> LSN? {
         var end = last
         for other in others.reversed() {
@@ -76,7 +77,7 @@ public struct LogSummary: Sendable, Hashable {
         return nil
     }
 
-    /// The end of the last run that ends before `lsn`: certainly the edge of a batch. nil when that is no longer kept.
+    /// The last term boundary before `lsn`, which is always a batch boundary too; nil if it was purged.
     func edge(before lsn: LSN) -> LSN? {
         guard let run = runs.last(where: { $0.first < lsn }) else { return nil }
         return run.first.previous
@@ -94,14 +95,13 @@ public struct LogSummary: Sendable, Hashable {
         return LogPosition(lsn: end, term: runs[index].term)
     }
 
-    /// - Precondition: `term` is not below the last one.
+    /// - Precondition: `term` is at least the last entry's term.
     mutating func append(count: Int, term: Term) {
         precondition(term >= lastTerm && count > 0, "cannot append \(count) entries of term \(term) after \(end)")
         if runs.last?.term != term { runs.append(TermRun(first: last.next, term: term)) }
         last = last + count
     }
 
-    /// Removes everything after `lsn`.
     mutating func truncate(after lsn: LSN) {
         precondition(lsn >= base.lsn, "cannot truncate after \(lsn): the log starts after \(base)")
         guard lsn < last else { return }
@@ -109,7 +109,7 @@ public struct LogSummary: Sendable, Hashable {
         while let run = runs.last, run.first > lsn { runs.removeLast() }
     }
 
-    /// Removes everything up to and including `lsn` from the front.
+    /// Removes the log's prefix up to and including `lsn`.
     mutating func trim(through lsn: LSN) {
         guard lsn > base.lsn, let term = term(at: lsn) else { return }
         base = LogPosition(lsn: lsn, term: term)

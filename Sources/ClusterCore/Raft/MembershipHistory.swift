@@ -1,6 +1,6 @@
-/// A membership and the entry that brought it.
+/// A membership and the position of its log entry.
 public struct MembershipRecord: Sendable, Hashable, Codable {
-    /// Of the entry. The term tells an entry that was truncated from another that took its LSN.
+    /// The membership entry's LSN and term. The term distinguishes a truncated entry from its replacement.
     public var position: LogPosition
     public var membership: Membership
 
@@ -20,21 +20,21 @@ struct MembershipHistory: Sendable {
     }
 
     var current: Membership { records.last?.membership ?? Membership() }
-    /// Where the current one stands in the log.
+    /// The LSN of the current membership's entry.
     var lsn: LSN { records.last?.position.lsn ?? .zero }
-    /// The one that a truncation would bring back.
+    /// The membership that is restored if the current one is truncated.
     var previous: Membership? { records.dropLast().last?.membership }
 
     mutating func append(_ record: MembershipRecord) { records.append(record) }
 
-    /// Whether the current membership changed by it.
+    /// Drops the memberships after `lsn` and returns whether the current one changed.
     mutating func truncate(after lsn: LSN) -> Bool {
         let count = records.count
         records.removeAll { $0.position.lsn > lsn }
         return records.count != count
     }
 
-    /// Forgets what the log can no longer fall back to.
+    /// Drops the memberships older than the last committed one, which no truncation can restore.
     mutating func commit(through lsn: LSN) {
         guard let latest = records.lastIndex(where: { $0.position.lsn <= lsn }), latest > 0 else { return }
         records.removeFirst(latest)

@@ -1,6 +1,6 @@
-/// How a leader feeds a peer.
+/// The leader's replication mode for one peer, as in etcd.
 public enum ReplicationState: String, Sendable, Hashable, Codable {
-    /// It is not known where the logs agree: one append at a time.
+    /// The last matching entry is unknown, so the leader sends one append at a time.
     case probe
     /// The logs agree: appends are sent without waiting for answers.
     case replicate
@@ -8,39 +8,40 @@ public enum ReplicationState: String, Sendable, Hashable, Codable {
     case needsProvision
 }
 
-/// What a leader knows of another member.
+/// The leader's record of one peer's replication progress.
 public struct PeerProgress: Sendable {
     public let peer: NodeNumber
-    /// Whether it counts for a majority.
+    /// Whether the peer counts towards the quorum.
     public internal(set) var votes: Bool
     public internal(set) var state: ReplicationState = .probe
-    /// Up to here its log is on its disk and equal to the leader's.
+    /// Raft's matchIndex: the peer's log is durable and equal to the leader's up to this LSN.
     public internal(set) var match: LSN = .zero
-    /// The first entry to send next.
+    /// Raft's nextIndex: the next entry to send to the peer.
     public internal(set) var next: LSN
-    /// When it was last heard of; nil when never in this term.
+    /// When the peer last replied; nil if it has not in this term.
     public internal(set) var lastContact: Instant?
 
-    /// Whether its database could serve, as it said last.
+    /// Whether the peer's database could serve as primary, according to its last heartbeat reply.
     public internal(set) var mayLead: Bool?
 
-    /// When the newest heartbeat that it answered was *sent*: what it last confirmed may be that old.
+    /// The send time of the newest heartbeat that the peer answered. Initially the time when tracking began.
     var confirmed: Instant
-    /// The same, without the credit that a new leader gives: nil until it has answered.
+    /// The send time of the newest answered heartbeat. Unlike `confirmed`, nil until the peer really answers.
     var answeredBeat: Instant?
-    /// Its own clock when it sent its newest answer to a heartbeat. By now it shows more.
+    /// The peer's clock in its newest heartbeat reply: a lower bound of its current time.
     var clock: Instant?
-    /// As its last heartbeat reply said; `next` beyond it, unmoved for a heartbeat, means that something was lost.
+    /// The last matching LSN in the peer's latest heartbeat reply. If it stalls short of what was sent, appends were
+    /// lost.
     var received: LSN = .zero
-    /// The commit index that the last append told.
+    /// The commit index sent in the last append.
     var commitTold: LSN = .zero
-    /// It is to be told the commit index even if there is nothing else to send.
+    /// Whether the peer must be sent the commit index even without new entries.
     var owesCommit = false
-    /// A probe is on its way.
+    /// Whether a probing append is in flight.
     var isProbing = false
-    /// The probe was not answered in time: ask again, without entries.
+    /// Whether the last probe went unanswered and must be repeated without entries.
     var repeatsProbe = false
-    /// Ask whether what was sent has arrived.
+    /// Whether to send an empty append to detect lost appends.
     var checksArrival = false
     var standby = StandbyProgress()
 

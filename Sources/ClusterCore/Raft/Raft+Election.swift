@@ -1,15 +1,15 @@
-/// How a node becomes a leader and stops being one: roles, votes (Raft section 5.2), pre-votes (thesis section 9.6), and for how
-/// long a leader can be sure that there is no other.
+/// Leader election: roles, votes (Raft section 5.2), pre-votes (thesis section 9.6) and leader leases.
 extension Raft {
     // MARK: Roles
 
-    /// What the leader of the present term has, whoever it is: all that is committed (leader completeness, Raft section 5.4.3).
+    /// The LSN up to which any leader of the current term has this node's log: the commit index (leader completeness,
+    /// Raft section 5.4.3).
     ///
-    /// Nothing, while the log has no entry of the term's era: a survivor that was made the cluster by force may lack what was
-    /// committed here.
+    /// Zero while the log has no entry of the current era, because after a forced recovery the leader may lack
+    /// committed entries.
     var sharedWithEveryLeader: LSN { log.lastTerm.era == term.era ? committed : .zero }
 
-    /// Enters a later term that `peer` is in.
+    /// Becomes a follower in the higher term seen in a message from `peer`.
     mutating func adopt(
         _ term: Term, from peer: NodeNumber, leader: NodeNumber?, _ now: Instant, _ effects: inout RaftEffects
     ) {
@@ -38,7 +38,7 @@ extension Raft {
         setLeader(nil, &effects)
     }
 
-    /// The leader of the present term has been heard of.
+    /// Records contact with the current term's leader and resets the election timer.
     mutating func follow(_ peer: NodeNumber, _ now: Instant, _ effects: inout RaftEffects) {
         if role != .follower { becomeFollower(reason: .leaderAppeared(peer), now, &effects) }
         setLeader(peer, &effects)
@@ -88,9 +88,9 @@ extension Raft {
         role = new
     }
 
-    // MARK: Asking for votes
+    // MARK: Campaigning
 
-    /// Begins an election if this node may have one.
+    /// Starts an election if this node is eligible.
     mutating func startElection(_ kind: Election.Kind, _ now: Instant, _ effects: inout RaftEffects) {
         if let obstacle = electionObstacle(kind) {
             if role != .leader { resetElectionDeadline(now) }
@@ -102,7 +102,7 @@ extension Raft {
     private func electionObstacle(_ kind: Election.Kind) -> ElectionObstacle? {
         if role == .leader { return .alreadyLeader }
         if divergedAt != nil { return .diverged }
-        // Elsewhere a survivor became the cluster by itself, in a membership that this node has not received yet.
+        // A forced recovery happened elsewhere, and this node has not received its membership yet.
         if term.era > (memberships.records.last?.position.term.era ?? term.era) { return .superseded }
         guard let role = roleForElection, role.votes else { return .notEligible(ownRole) }
         switch kind {
@@ -111,7 +111,7 @@ extension Raft {
         }
     }
 
-    /// - Parameter preVote: The one that succeeded just now.
+    /// - Parameter preVote: The successful pre-vote that precedes this election, if any.
     private mutating func askForVotes(
         _ kind: Election.Kind, isPreVote: Bool, after preVote: Election? = nil, _ now: Instant,
         _ effects: inout RaftEffects
@@ -123,7 +123,7 @@ extension Raft {
             kind != .transfer && (preVote?.overtakesLease == true || follower.mayTrustLeader(now, timing))
         resetElectionDeadline(now, isRetry: !isPreVote)
         if isEarly, !isPreVote {
-            // Two that noticed the end of their leader at once may have split the votes: try again soon.
+            // Followers detect a leader's exit simultaneously and may split the vote, so retry soon.
             electionDeadline = now.advanced(byNanoseconds: timing.goneSpread * 2 + random.below(timing.goneSpread * 4))
         }
         follower.newTerm(matched: sharedWithEveryLeader)
@@ -151,7 +151,7 @@ extension Raft {
         let request = VoteRequest(
             round: election.round, isPreVote: election.isPreVote, last: log.end,
             overridesLeader: election.overridesLeader)
-        // With an arbiter, the question also tells the other sites that this one is not lost.
+        // With an arbiter, pre-votes go to all members, which shows standby sites that this site is alive.
         let asksAll = election.isPreVote && membership.arbiter != nil
         for member in membership.members where member.number != node {
             guard asksAll || (member.role.votes && !election.granted.contains(member.number)) else { continue }
@@ -159,12 +159,12 @@ extension Raft {
         }
     }
 
-    /// Repeats the question, and gives an election up that found no majority in time.
+    /// Resends vote requests, and abandons an election that times out without a majority.
     mutating func tickElection(_ now: Instant, _ effects: inout RaftEffects) {
         guard let election else { return }
         if now >= electionDeadline {
             noteStalledElection(election, &effects)
-            // A pre-vote uses up no term and may go on asking, unless it was to depose a leader.
+            // A pre-vote consumes no term and may continue, unless it was forced to depose a leader.
             guard election.isPreVote, election.kind == .timeout else {
                 becomeFollower(reason: .noMajority, now, &effects)
                 return startElection(.timeout, now, &effects)
@@ -205,7 +205,7 @@ extension Raft {
         let votes = membership.members.count { $0.role.votes && election.granted.contains($0.number) }
         guard votes >= membership.quorum else { return }
         if election.isPreVote {
-            // A site that is cut off from all others could confirm nothing.
+            // Do not campaign in a site that is partitioned from all others: its leader could acknowledge no write.
             guard blocksTakeover({ election.granted.contains($0) || election.refusals[$0] != nil }) else { return }
             askForVotes(election.kind, isPreVote: false, after: election, now, &effects)
         } else {
@@ -247,7 +247,8 @@ extension Raft {
         return request.last.isUpToDate(with: log.end) ? nil : .logIsBehind
     }
 
-    /// Whether the candidate is a voter here does not matter: its membership may be newer (thesis, section 4.2.2).
+    /// Why a vote is refused; nil to grant it. The candidate need not be a voter in the local membership, which may be
+    /// outdated (thesis, section 4.2.2).
     private func voteRefusal(_ request: VoteRequest, from peer: NodeNumber) -> VoteRefusal? {
         guard request.round == term else { return .termIsOver }
         guard votedFor == peer || (votedFor == nil && leader == nil) else { return .votedForAnother }
@@ -261,9 +262,10 @@ extension Raft {
         return now.nanoseconds(since: heard) < timing.electionMin
     }
 
-    /// `peer`'s process has ended, as far as can be told from its closed connections. If it led, there is nothing to wait for.
+    /// Handles the apparent exit of `peer`'s process. If it was the leader, the election starts without waiting for the
+    /// timeout.
     ///
-    /// A little patience, so that the other followers notice too and not all of them ask at once.
+    /// A short random delay lets the other followers detect the exit too, and avoids split votes.
     mutating func processEnded(of peer: NodeNumber, _ now: Instant, _ effects: inout RaftEffects) {
         guard role == .follower, leader == peer, electsItself else { return }
         follower.leaderIsGone = true
@@ -275,24 +277,24 @@ extension Raft {
 
     // MARK: Leases
 
-    /// For no longer may anybody trust what it last heard of a leader.
+    /// The maximum duration of a leader lease.
     public static let leaseMax = Duration.milliseconds(500)
 
-    /// Before this instant no other node has confirmed a write, unless this leader handed over by plan. So a read here misses
-    /// none.
+    /// When the leader's lease expires; nil if no leader is known. Until then no other node acknowledges a write,
+    /// except after a planned transfer, so reads need no quorum.
     ///
-    /// A leader knows it from the heartbeats that a majority has answered, counted from when they were sent: a successor either
-    /// waits for an election timeout, or confirms nothing before the lease is over (``mayConfirm(_:)``). A follower goes by what
-    /// its leader says of that (``Heartbeat/trustedUntil``). Nil when no leader is known.
+    /// A leader counts the lease from the send time of heartbeats that a majority answered. A successor either waits
+    /// for an election timeout or acknowledges nothing until the lease expires (``mayConfirm(_:)``). A follower uses
+    /// ``Heartbeat/trustedUntil``.
     public var leaderKnownUntil: Instant? {
         guard leadership == nil else { return quorumContact?.advanced(byNanoseconds: timing.lease) }
         guard leader != nil, let contact = follower.leaderContact else { return nil }
-        // This host's clock may have begun anew since the leader heard of it.
+        // Cap the lease, because this host's clock may have restarted since the leader last sampled it.
         return min(follower.trustedUntil, contact.advanced(byNanoseconds: timing.lease))
     }
 
-    /// When this leader sent the last heartbeat that a majority has answered. Any other leader is elected later. The end of time
-    /// if this leader is a majority alone, and nil if this node does not lead.
+    /// The send time of the last heartbeat that a majority answered; any successor is elected later. The maximum
+    /// instant if this leader alone is a quorum, and nil if this node does not lead.
     public var quorumContact: Instant? {
         guard let leadership else { return nil }
         let own = ownRole?.votes == true ? 1 : 0
@@ -302,10 +304,11 @@ extension Raft {
         return confirmed.count >= needed ? confirmed[needed - 1] : nil
     }
 
-    /// The term that this node leads; nil when it leads none.
+    /// The current term if this node is the leader; otherwise nil.
     public var leadingTerm: Term? { role == .leader ? term : nil }
 
-    /// Whether this node may tell clients that their writes are committed: it leads, and no leader before it is still trusted.
+    /// Whether this node may acknowledge commits: it leads, its predecessor's lease has expired, and its site lease has
+    /// not.
     public func mayConfirm(_ now: Instant) -> Bool {
         leadership.map { now >= $0.confirmsFrom && now < $0.siteLeaseUntil } ?? false
     }
@@ -316,22 +319,23 @@ struct Election: Sendable {
     enum Kind: Sendable { case timeout, forced, transfer }
 
     let kind: Kind
-    /// The term that is asked for.
+    /// The term that the candidate campaigns for.
     let round: Term
     let isPreVote: Bool
-    /// It did not wait for the election timeout, since the leader's process has ended.
+    /// Whether the election started before the timeout because the leader's process exited.
     let isEarly: Bool
-    /// This node included.
+    /// The members that granted their vote, including this node.
     var granted: [NodeNumber]
     var refusals: [NodeNumber: VoteRefusal] = [:]
-    /// One of those that granted it heard of a leader so lately that clients may still trust that leader.
+    /// Whether a voter reported that the previous leader's lease may still be valid.
     var overtakesLease: Bool
-    /// When those that did not grant it are asked again.
+    /// When to resend the vote request to members that have not granted it.
     var askAgainAt: Instant
 
     var overridesLeader: Bool { kind != .timeout }
 
-    /// The others notice the end of a process within milliseconds of each other.
+    /// Schedules the next vote request. Early elections retry quickly, because all followers detect a leader's exit
+    /// within milliseconds.
     mutating func askAgain(after now: Instant, _ timing: RaftTiming) {
         askAgainAt = now.advanced(byNanoseconds: isEarly ? timing.goneSpread / 2 : timing.heartbeat)
     }

@@ -1,4 +1,4 @@
-/// A follower: taking in the leader's log (Raft, section 5.3).
+/// The follower's side of log replication (Raft, section 5.3).
 extension Raft {
     mutating func receive(
         _ heartbeat: Heartbeat, from peer: NodeNumber, _ now: Instant, _ effects: inout RaftEffects
@@ -41,11 +41,11 @@ extension Raft {
         let stored = store(append, from: peer, &effects)
         follower.leaderCommit = max(follower.leaderCommit, append.commit)
         advanceFollowerCommit(&effects)
-        // What was written now is answered when it is durable.
+        // Newly stored batches are acknowledged later, once they are durable.
         if !stored, !append.isPassedOn { replyAccepted(to: peer, &effects) }
     }
 
-    /// Whether a message of that term comes from the present term's leader; enters the term if it is later.
+    /// Whether a message comes from the current leader. Adopts the message's term if it is higher.
     private mutating func accept(
         leader peer: NodeNumber, of messageTerm: Term, _ now: Instant, _ effects: inout RaftEffects
     ) -> Bool {
@@ -70,7 +70,7 @@ extension Raft {
         return true
     }
 
-    /// The first LSN in the append that is committed here with another term: what must never be.
+    /// The first LSN at which the append conflicts with a locally committed entry, meaning that the logs have diverged.
     private func contradiction(_ append: AppendEntries) -> LSN? {
         func contradicts(_ position: LogPosition) -> Bool {
             guard position.lsn <= committed, let term = log.term(at: position.lsn) else { return false }
@@ -88,7 +88,7 @@ extension Raft {
         effects.send(.appendReply(AppendReply(term: term, verdict: verdict)), to: peer)
     }
 
-    /// Adds what the log lacks, after removing what contradicts it. Returns whether anything was added.
+    /// Truncates conflicting entries and appends the missing batches. Returns whether any were appended.
     private mutating func store(
         _ append: AppendEntries, from peer: NodeNumber, _ effects: inout RaftEffects
     ) -> Bool {
@@ -132,46 +132,47 @@ extension Raft {
         }
     }
 
-    /// Whether this node knows all that was committed when it met the present leader. Until then something that its database holds
-    /// may be missing in its log only because it has not arrived yet.
+    /// Whether this node has caught up with the commit index first seen from the current leader. Until then, a
+    /// transaction in its database may be missing from its log only because it has not arrived yet.
     public var isSettled: Bool {
         if role == .leader { return noOpCommitted }
         return follower.settlesAt.map { committed >= $0 } ?? false
     }
 
-    /// Up to here the log is on disk and equal to the leader's.
+    /// The highest LSN that is durable locally and known to match the leader's log.
     private var durableMatch: LSN { min(durable, follower.matched) }
 
-    /// More is on disk: the leader wants to know.
+    /// Acknowledges newly durable entries to the leader.
     mutating func reportDurable(_ effects: inout RaftEffects) {
         guard role == .follower, let leader else { return }
         advanceFollowerCommit(&effects)
-        // Of what a neighbour has passed on, the answers to heartbeats say enough.
+        // Entries forwarded by a site's feeder are acknowledged only in heartbeat replies.
         if !follower.standby.isFed { replyAccepted(to: leader, &effects) }
     }
 
-    /// To a leader of an earlier term, it says that the term is over.
+    /// Sends a successful append reply. A stale leader learns the current term from it.
     private func replyAccepted(to peer: NodeNumber, _ effects: inout RaftEffects) {
         let verdict = AppendReply.Verdict.accepted(durable: durableMatch, received: follower.matched)
         effects.send(.appendReply(AppendReply(term: term, verdict: verdict)), to: peer)
     }
 }
 
-/// What a node remembers of leaders, whatever its role.
+/// A node's knowledge of the current and previous leader, kept in every role.
 struct FollowerState: Sendable {
-    /// The log is equal to that of this term's leader up to here. Where it starts in a term: ``Raft/sharedWithEveryLeader``.
+    /// The highest LSN known to match the current leader's log. Each term starts at ``Raft/sharedWithEveryLeader``.
     var matched: LSN
-    /// The leader's commit index, as far as heard.
+    /// The highest commit index received from the leader.
     var leaderCommit: LSN = .zero
-    /// The leader's commit index when its first entry was known to be committed here.
+    /// The catch-up target for ``Raft/isSettled``: the leader's commit index when an entry of its term first committed
+    /// locally.
     var settlesAt: LSN?
-    /// When a leader of this term was last heard of.
+    /// When the last message from this term's leader arrived.
     private(set) var leaderContact: Instant?
-    /// Until when the leader is known to be the only one, as it said itself.
+    /// When the lease granted in the leader's heartbeats expires.
     var trustedUntil = Instant.zero
-    /// When a leader of any term was last heard of.
+    /// When the last message from a leader of any term arrived.
     private(set) var lastLeader: Instant?
-    /// Its process has ended, and nothing was heard of it since.
+    /// Whether the leader's process appears to have exited, with no message from it since.
     var leaderIsGone = false
     var standby = StandbyState()
 
@@ -201,10 +202,10 @@ struct FollowerState: Sendable {
         noteLeader(now)
     }
 
-    /// There was a leader at that time; it may have been this node.
+    /// Records that a leader, possibly this node, was active at `now`.
     mutating func noteLeader(_ now: Instant) { lastLeader = now }
 
-    /// Whether a leader that this node knew may still be trusted by its clients (``Raft/leaderKnownUntil``).
+    /// Whether the last known leader's lease may still be valid (``Raft/leaderKnownUntil``).
     func mayTrustLeader(_ now: Instant, _ timing: RaftTiming) -> Bool {
         lastLeader.map { now.nanoseconds(since: $0) < timing.lease } ?? false
     }

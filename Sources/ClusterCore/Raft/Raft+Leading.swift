@@ -1,7 +1,7 @@
-/// A leader: taking proposals, feeding the peers, and knowing whether it still has a majority.
+/// The leader's side of Raft: proposals, replication, commits and check-quorum.
 extension Raft {
-    /// Gives the next LSNs to `count` entries. The caller writes them as one batch to its own log, reports it durable, and
-    /// pumps the peers (``nextAppend(to:)``).
+    /// Assigns the next LSNs to `count` entries. The caller writes them as one batch, reports when it is durable, and
+    /// replicates it (``nextAppend(to:)``).
     public mutating func propose(count: Int, bytes: Int) throws(ProposeError) -> BatchDescriptor {
         precondition(count > 0 && count <= Int(Int32.max), "a batch has 1 to 2^31 - 1 entries, not \(count)")
         try checkProposable()
@@ -21,7 +21,7 @@ extension Raft {
         return batch
     }
 
-    /// Heartbeats, unanswered probes, check-quorum and the end of a transfer.
+    /// Runs the leader's timers: heartbeats, probe retries, check-quorum and the transfer timeout.
     mutating func tickLeader(_ now: Instant, _ effects: inout RaftEffects) {
         if !quorumReachable(now) { return becomeFollower(reason: .quorumLost, now, &effects) }
         if let leadership, now >= leadership.siteLeaseUntil,
@@ -40,10 +40,12 @@ extension Raft {
         askTransferTarget(&effects)
     }
 
-    /// - Parameter lease: For how many nanoseconds this leader is sure that there is no other.
+    /// Sends a heartbeat to one peer.
+    /// - Parameter lease: The remainder of the leader's lease, in nanoseconds.
     private mutating func beat(_ index: Int, lease: UInt64, _ now: Instant, _ effects: inout RaftEffects) {
         guard let peer = leadership?.peers[index] else { return }
-        // Counted from an earlier time of the peer's clock, so it ends before the leader's own lease however long this travels.
+        // The follower's lease counts from an earlier reading of its clock, so it expires before the leader's however
+        // long the heartbeat is delayed.
         let trustedUntil = lease == 0 ? .zero : peer.clock?.advanced(byNanoseconds: lease) ?? .zero
         let heartbeat = Heartbeat(term: term, commit: committed, sentAt: now, trustedUntil: trustedUntil)
         effects.send(.heartbeat(heartbeat), to: peer.peer)
@@ -70,10 +72,10 @@ extension Raft {
 
     // MARK: Sending
 
-    /// The head of the append that `peer` should get now; nil when it needs none, or has to answer first.
+    /// The next append for `peer`; nil if it is up to date or a reply is outstanding.
     ///
-    /// The caller attaches the batches that follow `prev`, if it may, as many as its link has room for (none will do), sends
-    /// it and says so with ``sent(_:to:through:)``. Then it asks again.
+    /// If allowed, the caller attaches as many batches after `prev` as the link can take, possibly none. It sends the
+    /// append, calls ``sent(_:to:through:)``, and asks again.
     public func nextAppend(to peer: NodeNumber) -> AppendRequest? {
         guard let progress = progress(of: peer) else { return nextAppend(toNeighbour: peer) }
         let needsEntries = progress.next <= log.last && !progress.standby.isFed
@@ -94,10 +96,9 @@ extension Raft {
             mayCarryEntries: mayCarryEntries)
     }
 
-    /// `request` was handed to the peer's link, with batches that end at `through`; `request.prev.lsn` if there were none.
+    /// Records that `request` was sent with batches up to `through`, which is `request.prev.lsn` if there were none.
     ///
-    /// Returns false, and changes nothing, when the request has been overtaken by events since it was asked for; sending it
-    /// nonetheless does no harm.
+    /// Returns false and changes nothing if the request is stale. Sending a stale request is harmless.
     @discardableResult
     public mutating func sent(_ request: AppendRequest, to peer: NodeNumber, through: LSN) -> Bool {
         if request.passesOnThrough != nil { return sent(request, toNeighbour: peer, through: through) }
@@ -116,8 +117,8 @@ extension Raft {
         return true
     }
 
-    /// What was sent to `peer` may be lost. It is asked what it has, without entries: whatever were sent beyond a gap would be
-    /// refused, and cross a thin line for nothing.
+    /// Probes `peer` without entries after a reconnect. Appends may have been lost, and entries sent beyond a gap would
+    /// be rejected and waste bandwidth.
     mutating func resetLine(to peer: NodeNumber, _ effects: inout RaftEffects) {
         guard let index = index(of: peer), let progress = leadership?.peers[index] else { return }
         switch progress.state {
@@ -130,7 +131,7 @@ extension Raft {
 
     func index(of peer: NodeNumber) -> Int? { leadership?.peers.firstIndex { $0.peer == peer } }
 
-    // MARK: What the peers answer (Raft, section 5.3; the states of a peer are etcd's)
+    // MARK: Replies from peers (Raft, section 5.3; the progress states are etcd's)
 
     mutating func receive(
         _ reply: AppendReply, from peer: NodeNumber, _ now: Instant, _ effects: inout RaftEffects
@@ -152,7 +153,7 @@ extension Raft {
         leadership?.peers[index].confirmed = max(progress.confirmed, min(reply.sentAt, now))
         leadership?.peers[index].answeredBeat = max(progress.answeredBeat ?? .zero, min(reply.sentAt, now))
         renewSiteLease()
-        // Appends may be on their way still; but if none arrived since the last heartbeat, they may be lost.
+        // Appends may still be in flight, but if none arrived since the last heartbeat they may be lost.
         if progress.state == .replicate, reply.received < progress.next.previous,
             reply.received <= progress.received
         {
@@ -165,7 +166,7 @@ extension Raft {
         accepted(index, durable: reply.durable, received: reply.received, now, &effects)
     }
 
-    /// The answering peer's place, when the answer is to this leader in this term.
+    /// Records a reply and returns its sender's index in `peers`; nil unless this node leads the reply's term.
     private mutating func answering(
         _ peer: NodeNumber, term answerTerm: Term, _ now: Instant, _ effects: inout RaftEffects
     ) -> Int? {
@@ -212,7 +213,7 @@ extension Raft {
         _ index: Int, prev: LSN, runs: [TermRun], last: LSN, _ effects: inout RaftEffects
     ) {
         guard let progress = leadership?.peers[index] else { return }
-        // Answers that were overtaken say nothing new.
+        // Ignore stale rejections.
         switch progress.state {
         case .needsProvision: return
         case .probe: guard prev == progress.next.previous else { return }
@@ -222,7 +223,8 @@ extension Raft {
             return effects.note(.malformed(from: progress.peer, "it rejects \(prev) without saying what it has"))
         }
         if prev == progress.match, prev == progress.next.previous, prev > .zero {
-            // Lower its match index. This can only move the commit index back, which is safe.
+            // The peer denies entries that it acknowledged. Lowering its match index can only delay commits, which is
+            // safe.
             leadership?.peers[index].match = .zero
             effects.note(.confirmedEntriesMissing(progress.peer, confirmed: prev, found: last))
         }
@@ -241,7 +243,7 @@ extension Raft {
         effects.note(.needsProvision(peer, lastCommon: common, firstKept: log.base.lsn.next))
     }
 
-    /// The log's front is gone: whoever needs it can no longer be fed.
+    /// After a purge, marks the peers that need purged entries as needing a database copy.
     mutating func noticePeersLeftBehind(_ effects: inout RaftEffects) {
         for (index, peer) in peers.enumerated()
         where peer.state != .needsProvision && peer.next.previous < log.base.lsn {
@@ -266,7 +268,7 @@ extension Raft {
         }
     }
 
-    /// The highest LSN that a majority of the voters has on disk, this leader only if it is one.
+    /// The highest LSN that is durable on a majority of voters. The leader counts only if it is a voter.
     private mutating func majorityMatch() -> LSN? {
         guard var matches = leadership?.scratch else { return nil }
         leadership?.scratch = []
@@ -288,7 +290,7 @@ extension Raft {
         if pending, membershipLSN <= lsn { effects.note(.membershipCommitted(membership, at: membershipLSN)) }
     }
 
-    /// Lets idle followers know the commit index; busy ones hear it with their next append.
+    /// Sends the commit index to idle followers. Busy ones receive it with their next append.
     mutating func pushCommit(_ now: Instant, _ effects: inout RaftEffects) {
         guard let leadership, leadership.commitPushPending,
             now.nanoseconds(since: leadership.commitPushedAt) >= timing.commitPush
@@ -302,34 +304,34 @@ extension Raft {
         }
     }
 
-    /// When idle followers are to be told the commit index: a tick then does it. Nil when there is nothing to tell.
+    /// When a tick should send the commit index to idle followers; nil if none is pending.
     public var commitPushDue: Instant? {
         guard let leadership, leadership.commitPushPending else { return nil }
         return leadership.commitPushedAt.advanced(byNanoseconds: timing.commitPush)
     }
 }
 
-/// A leader's own state.
+/// The volatile state that a node has only while it is the Raft leader.
 struct Leadership: Sendable {
     struct Transfer: Sendable {
         let target: NodeNumber
         let deadline: Instant
     }
 
-    /// In the order of their numbers, without the leader.
+    /// The progress of all other members, sorted by node number.
     var peers: [PeerProgress]
-    /// The first entry of the term.
+    /// The LSN of the first entry in this leader's term.
     let noOp: LSN
-    /// No write is confirmed to a client before: the leader of the term before may still be trusted.
+    /// No commit is acknowledged before this time, because the previous leader's lease may still be valid.
     var confirmsFrom = Instant.zero
-    /// And none from then on: another site may take over.
+    /// No commit is acknowledged from this time on, because a standby site may take over.
     var siteLeaseUntil = Instant.zero
     let since: Instant
     var heartbeatDue: Instant
-    /// When idle followers were last told the commit index.
+    /// When the commit index was last sent to idle followers.
     var commitPushedAt = Instant.zero
     var commitPushPending = false
     var transfer: Transfer?
-    /// Kept to be sorted in, so that counting allocates nothing.
+    /// A reusable buffer for sorting match indexes, so that computing the commit index does not allocate.
     var scratch: [UInt64] = []
 }

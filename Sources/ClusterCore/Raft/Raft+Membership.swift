@@ -22,7 +22,7 @@ extension Raft {
         effects.note(.membershipChanged(membership, at: lsn))
     }
 
-    /// Feeds whom the present membership names, and counts its voters.
+    /// Updates the leader's progress records to match the current membership.
     private mutating func updatePeers(_ now: Instant, _ effects: inout RaftEffects) {
         guard let old = leadership?.peers else { return }
         let peers = membership.members.filter { $0.number != node }.map { member in
@@ -38,8 +38,8 @@ extension Raft {
         effects.pump.append(contentsOf: peers.map(\.peer))
     }
 
-    /// What this node is to the cluster while its removal, or its change into another role, is not committed: until then it
-    /// may be needed as a leader that commits it (thesis, section 4.2.2).
+    /// This node's role in elections. A voter keeps its old role until its removal or demotion is committed, because it
+    /// may have to lead to commit that change (thesis, section 4.2.2).
     var roleForElection: Role? {
         if let role = ownRole, role.votes { return role }
         guard membershipLSN > committed else { return ownRole }
@@ -67,13 +67,13 @@ extension Raft {
         lead(firstEntry: batch, reason: reason, now, &effects)
     }
 
-    // MARK: A copy of the data (Raft, section 7)
+    // MARK: Installing a database copy (Raft, section 7: snapshots)
 
-    /// The log continues after `base`, which is committed.
+    /// Continues the log after the committed entry `base`, like Raft's InstallSnapshot.
     ///
-    /// A log that holds `base` keeps what follows it: the node may have confirmed that, and a majority may rely on it. A log
-    /// without it ends before `base`, or differs from every leader's log from there on; nothing of it beyond `base` can be
-    /// committed. The node enters the term in which that was known: the leader of an earlier one may lack it.
+    /// A log that contains `base` keeps later entries, because a quorum may rely on them. Any other log is discarded:
+    /// none of its entries after `base` can be committed. The node adopts the term in which `base` was known to be
+    /// committed, because an earlier leader may lack it.
     mutating func provision(
         _ base: LogPosition, _ record: MembershipRecord, asOf known: Term, _ now: Instant, _ effects: inout RaftEffects
     ) {

@@ -1,10 +1,11 @@
-/// A site that stands by gets the log once: the leader sends it to one member there, the *feeder*, which passes it on.
+/// Chained replication to standby sites: the leader sends the log to one member per site, the *feeder*, which forwards
+/// it.
 ///
-/// A feeder passes on only committed entries that it has in common with the leader of the term. So each of its appends is one that
-/// the leader could have sent, and nothing about elections changes. Heartbeats still come from the leader. A member whose feeder
-/// is silent says so, and gets the log from the leader again.
+/// A feeder forwards only committed entries that match the current leader's log. The leader could have sent each of
+/// these appends, so elections are unaffected. Heartbeats still come from the leader. A member whose feeder is silent
+/// reports that, and the leader replicates to it directly.
 extension Raft {
-    /// The neighbour from which this node gets the log; nil when it comes from the leader.
+    /// The member at this site that forwards the log to this node; nil if the leader sends it directly.
     public var feeder: NodeNumber? { follower.standby.isFed ? follower.standby.feeder : nil }
 
     mutating func receive(
@@ -37,7 +38,7 @@ extension Raft {
 
     // MARK: The leader
 
-    /// With each heartbeat.
+    /// Chooses the member that forwards the log at each standby site, and announces it. Runs with each heartbeat.
     mutating func nameFeeders(_ now: Instant, _ effects: inout RaftEffects) {
         let sites = membership.standbySites
         for (index, peer) in peers.enumerated() {
@@ -67,7 +68,8 @@ extension Raft {
         }
     }
 
-    /// A feeder stays as long as it works, and also while the whole site is out of reach.
+    /// Picks the member that forwards the log at a site. The current one is kept while it makes progress or the whole
+    /// site is unreachable.
     private func chooseFeeder(among site: [PeerProgress], _ now: Instant) -> NodeNumber? {
         let present = site.first(where: \.standby.isFeeder)?.peer
         let able = site.filter {
@@ -111,10 +113,10 @@ extension Raft {
         return true
     }
 
-    // MARK: Its neighbours
+    // MARK: Members that replicate from a feeder
 
     private mutating func fetch(from feeder: NodeNumber?, _ now: Instant, _ effects: inout RaftEffects) {
-        // After a recovery, only the leader can find out where the logs part.
+        // After a forced recovery, only the leader can find where the logs diverge.
         let knowsItsPlace = follower.matched > .zero || log.lastTerm.era == term.era
         let feeder = knowsItsPlace && divergedAt == nil ? feeder : nil
         if follower.standby.feeder != feeder {
@@ -127,7 +129,7 @@ extension Raft {
         follower.standby.hasGap = false
     }
 
-    /// Whether an append that a neighbour has passed on continues this log.
+    /// Whether a forwarded append comes from this node's feeder and leaves no gap in the log.
     mutating func accept(passedOn append: AppendEntries, from peer: NodeNumber, _ now: Instant) -> Bool {
         guard append.term == term, follower.standby.feeder == peer else { return false }
         guard append.prev.lsn <= follower.matched else {
@@ -138,7 +140,7 @@ extension Raft {
         return true
     }
 
-    /// The leader gives no more orders when this site is to be the primary one.
+    /// Times out forwarding within the site. The leader stops assigning feeders once the site is to become primary.
     mutating func forgetSilentNeighbours(_ now: Instant) {
         let silence = timing.feederSilence
         follower.standby.neighbours.removeAll { now.nanoseconds(since: $0.askedAt) > silence }
@@ -146,14 +148,14 @@ extension Raft {
     }
 }
 
-/// How the log gets to the members of a site that stands by. Releases before do not know these messages.
+/// Coordinates log forwarding within a standby site. Older releases do not support these messages.
 public struct StandbyMessage: Sendable, Hashable {
     public enum Content: Sendable, Hashable {
-        /// From the leader: who feeds the site, and how much is committed.
+        /// From the leader: which member forwards the log at the site, and the commit index.
         case order(feeder: NodeNumber?, commit: LSN)
-        /// To the leader.
+        /// To the leader: whether the sender receives the log from its site's feeder.
         case answer(isFed: Bool)
-        /// To the feeder. `restarts`: what was sent beyond `after` is lost.
+        /// To the feeder: requests the entries after `after`. `restarts` means that those already sent were lost.
         case fetch(after: LSN, restarts: Bool)
     }
 
@@ -166,29 +168,29 @@ public struct StandbyMessage: Sendable, Hashable {
     }
 }
 
-/// What a leader knows of a member that stands by.
+/// The leader's record of log forwarding for one member of a standby site.
 struct StandbyProgress: Sendable {
-    /// Nil when it does not stand by.
+    /// The member's standby site; nil if it is not in one.
     var site: String?
     var answeredAt: Instant?
     var isFeeder = false
-    /// By a neighbour, so it gets no entries from the leader.
+    /// Whether the member receives entries from its site's feeder instead of the leader.
     var isFed = false
-    /// When a feeder last stored something, or had no reason to.
+    /// The feeder's match index, and when it last advanced or was up to date. Detects a stalled feeder.
     var moved = (to: LSN.zero, at: Instant.zero)
 }
 
-/// What a member that stands by knows of its neighbours, for one term.
+/// A standby member's state for forwarding the log within its site. Reset in each term.
 struct StandbyState: Sendable {
     struct Neighbour: Sendable {
         let peer: NodeNumber
         var sent: LSN
         let askedAt: Instant
-        /// Each fetch is answered, as a sign of life.
+        /// Whether a fetch is unanswered. Each gets an append, even an empty one, as a keepalive.
         var awaitsAnswer = true
     }
 
-    /// Those that this node feeds.
+    /// The members to which this node forwards the log.
     var neighbours: [Neighbour] = []
     var feeder: NodeNumber?
     var heardAt = Instant.zero

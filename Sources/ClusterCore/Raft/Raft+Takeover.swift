@@ -1,19 +1,19 @@
-/// A site that stands by takes over by itself when the primary one is lost, if the membership names an *arbiter*: a witness at a
-/// third place.
+/// Automatic failover to a standby site. It requires an *arbiter*: a witness at a third site.
 ///
-/// - A leader confirms writes only while the arbiter, or half the hosts of every site, have lately answered its heartbeats.
-/// - A member that stands by needs the votes of the arbiter and of most hosts of its own site. They give them only when they have
-///   heard of no leader for longer than that, and enter a new era of terms with them.
+/// - A leader acknowledges commits only while the arbiter, or half the hosts of every site, have recently answered its
+///   heartbeats.
+/// - A standby member needs the votes of the arbiter and a majority of its own site. They vote only after a longer time
+///   without a leader, and thereby enter a new era of terms.
 ///
-/// These two groups always have a member in common, so two sites never confirm writes at once. What had not reached the site is
-/// missing, as after ``RaftEvent/forceMembership(_:bytes:)``.
+/// These two quorums always intersect, so two sites never acknowledge commits at once. Entries that had not reached the
+/// standby site are lost, as after ``RaftEvent/forceMembership(_:bytes:)``.
 extension Raft {
-    /// A site that lacks writes which are older than this waits for a person.
+    /// A standby site that lags by more than this does not take over automatically.
     public static let takeoverLagMax = Duration.seconds(60)
 
     // MARK: The primary site
 
-    /// Whether no site can take over without one of these members, or this one.
+    /// Whether every quorum for a site takeover includes this node or a member that satisfies `isAmong`.
     public func blocksTakeover(_ isAmong: (NodeNumber) -> Bool) -> Bool {
         guard let arbiter = membership.arbiter, arbiter != node, !isAmong(arbiter) else { return true }
         return membership.members.allSatisfy { member in
@@ -22,7 +22,7 @@ extension Raft {
         }
     }
 
-    /// After each answer to a heartbeat, and each change of the membership.
+    /// Recomputes until when no standby site can take over. Call it after each heartbeat reply and membership change.
     mutating func renewSiteLease() {
         var until = Instant(nanoseconds: .max)
         if !blocksTakeover({ _ in false }) {
@@ -34,12 +34,12 @@ extension Raft {
         leadership?.siteLeaseUntil = until
     }
 
-    // MARK: Asking
+    // MARK: Campaigning for a takeover
 
-    /// Of a member that stands by: it has all that the leader had committed when its word of that moment arrived.
+    /// The last time at which the leader announced a commit index that this standby member has reached; nil for voters.
     public var completeAsOf: Instant? { ownRole == .learner ? takeover.completeAsOf : nil }
 
-    /// The leader has committed that much by now.
+    /// Records the leader's commit index, to measure this standby member's lag.
     mutating func noteLeaderCommit(_ commit: LSN, _ now: Instant) {
         follower.leaderCommit = max(follower.leaderCommit, commit)
         if let goal = takeover.goal, follower.matched >= goal.lsn {
@@ -52,7 +52,7 @@ extension Raft {
         }
     }
 
-    /// Those whose votes count; nil while this node may not take over.
+    /// The members that vote on a site takeover; nil while this node is not eligible to take over.
     private func electorate(_ now: Instant) -> (arbiter: NodeNumber, hosts: [NodeNumber])? {
         guard let arbiter = membership.arbiter, electsItself, divergedAt == nil, !hearsPrimarySite(now),
             membershipRecords.allSatisfy({ $0.membership.arbiter == arbiter }),
@@ -60,11 +60,12 @@ extension Raft {
             let site = membership[node]?.site, membership.standbySites.contains(site)
         else { return nil }
         let hosts = membership.hosts(at: site).map(\.number)
-        // A single host would be the only one to confirm writes.
+        // A site with one host never takes over, because its commits would have only one copy.
         return hosts.count > 1 && hosts.contains(node) ? (arbiter, hosts) : nil
     }
 
-    /// A host that asks for votes is alive, and may have writes that no other site has.
+    /// Whether the primary site seems alive. A campaigning voter counts, because it may have writes that no other site
+    /// has.
     private func hearsPrimarySite(_ now: Instant) -> Bool {
         let heard = max(follower.lastLeader ?? .zero, takeover.candidateHeardAt)
         return role == .leader || now.nanoseconds(since: heard) < timing.siteSilence
@@ -73,7 +74,7 @@ extension Raft {
     mutating func tickTakeover(_ now: Instant, _ effects: inout RaftEffects) {
         guard let (arbiter, hosts) = electorate(now) else { return takeover.ballot = nil }
         if let ballot = takeover.ballot, ballot.round == (ballot.isPreVote ? term.nextEra : term), now < ballot.endsAt {
-            // Each neighbour gets some time to say that it has more of the log.
+            // A pre-vote waits briefly for every host of the site, in case one has a longer log.
             let isComplete = !ballot.isPreVote || now >= ballot.askAgainAt || hosts.allSatisfy(ballot.granted.contains)
             if isComplete, ballot.granted.contains(arbiter),
                 2 * hosts.count(where: ballot.granted.contains) > hosts.count
@@ -137,7 +138,7 @@ extension Raft {
             setHardState(HardState(term: term, votedFor: peer), &effects)
             yieldTakeover(now)
         } else if refusal == nil, takeover.ballot?.isPreVote != false, request.last != log.end || peer < node {
-            // All hosts of a site miss the leader at the same moment. Of equals, the first one goes ahead.
+            // All hosts of a site time out together. With equal logs, the lowest node number campaigns.
             yieldTakeover(now)
         }
         let reply = VoteReply(term: term, round: request.round, isPreVote: request.isPreVote, refusal: refusal)
@@ -148,7 +149,7 @@ extension Raft {
         guard membership.arbiter != nil, !hearsPrimarySite(now) else { return .leaderIsAlive }
         if request.round < term || (request.isPreVote && request.round == term) { return .termIsOver }
         if request.round == term, let votedFor, votedFor != peer { return .votedForAnother }
-        // The arbiter may well have more of the log than a site that only follows.
+        // The arbiter compares only eras, because its log may well be ahead of an asynchronous standby site.
         let hasEnough =
             membership.arbiter == node
             ? request.last.term.era >= log.lastTerm.era : request.last.isUpToDate(with: log.end)
@@ -156,7 +157,7 @@ extension Raft {
     }
 }
 
-/// What a node needs to know for the day when the primary site is lost.
+/// A node's state for automatic failover to a standby site.
 struct Takeover: Sendable {
     struct Ballot: Sendable {
         let round: Term
@@ -166,9 +167,10 @@ struct Takeover: Sendable {
         let endsAt: Instant
     }
 
-    /// This node has all that was committed then. Nil after a start, so a site that is merely the first to boot does not take over.
+    /// This node has everything that was committed at this time. Nil after a restart, so that a site does not take over
+    /// just by booting first.
     var completeAsOf: Instant?
-    /// The next such moment, as soon as the log reaches that far.
+    /// A commit index from the leader and its arrival time, which becomes `completeAsOf` once the log reaches it.
     var goal: (lsn: LSN, at: Instant)?
     var candidateHeardAt = Instant.zero
     var ballot: Ballot?

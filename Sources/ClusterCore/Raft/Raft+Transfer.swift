@@ -1,8 +1,8 @@
-/// Handing leadership over (thesis, section 3.10): no proposals, wait until the target has everything, tell it to
-/// campaign at once.
+/// Leadership transfer (thesis, section 3.10): stop proposals, wait for the target to catch up, then send it
+/// TimeoutNow.
 extension Raft {
     mutating func startTransfer(to wanted: NodeNumber?, _ now: Instant, _ effects: inout RaftEffects) {
-        // A caretaker may have begun by itself what it is asked for now. The end of that transfer answers both.
+        // A caretaker leader may have started the same transfer automatically. Its outcome answers this request too.
         if let target = transferTarget, wanted == nil || wanted == target { return }
         switch transferTarget(wanted, now) {
         case .failure(let obstacle): effects.note(.transferAborted(to: wanted, obstacle))
@@ -32,13 +32,13 @@ extension Raft {
         return candidates.max { $0.match < $1.match }.map { .success($0.peer) } ?? .failure(.noCandidate)
     }
 
-    /// A caretaker looks for somebody who can serve.
+    /// Transfers leadership from a leader without a usable database to a voter that has one, if any.
     mutating func handOver(_ now: Instant, _ effects: inout RaftEffects) {
         guard transferTarget == nil, case .success = transferTarget(nil, now) else { return }
         startTransfer(to: nil, now, &effects)
     }
 
-    /// Tells the target, once it has the whole log on disk; again with every heartbeat.
+    /// Sends TimeoutNow once the transfer target has the whole log on disk. Repeated with every heartbeat.
     mutating func askTransferTarget(_ effects: inout RaftEffects) {
         guard let target = transferTarget, progress(of: target)?.match == log.last else { return }
         effects.send(.timeoutNow(TimeoutNow(term: term)), to: target)

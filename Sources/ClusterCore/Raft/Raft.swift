@@ -1,15 +1,14 @@
-/// One node's part in the consensus: events in, effects out, no clock, no chance, no I/O.
+/// One node's Raft state machine: events in, effects out, with no clock, unseeded randomness or I/O.
 ///
-/// D. Ongaro, J. Ousterhout: "In Search of an Understandable Consensus Algorithm" (extended version, 2014), cited here as
-/// *Raft*; D. Ongaro: "Consensus: Bridging Theory and Practice" (2014), cited as *thesis*. What is particular here:
+/// Comments cite D. Ongaro, J. Ousterhout: "In Search of an Understandable Consensus Algorithm" (extended version,
+/// 2014) as *Raft*, and D. Ongaro: "Consensus: Bridging Theory and Practice" (2014) as *thesis*. Specific to this
+/// implementation:
 ///
-/// - The log's unit is the batch (``BatchDescriptor``). The core sees LSNs, terms and sizes, never payloads, and remembers
-///   of the log only where the terms begin.
-/// - An entry counts where it is durable. The caller reports what its own disk holds (``RaftEvent/durable(_:)``); a
-///   follower's answers and a leader's own weight in the commit index move by that alone, so a leader may send a batch
-///   while it still writes it (thesis, section 10.2.1).
-/// - Sending is pulled: the caller asks for the head of a peer's next append when its link has room, attaches batches
-///   from its cache or disk, and says what it sent.
+/// - The log's unit is the batch (``BatchDescriptor``). Raft never sees payloads, and remembers only where terms begin.
+/// - Only entries reported as durable (``RaftEvent/durable(_:)``) count towards a quorum, on followers and the leader
+///   alike. So a leader may send a batch while still writing it (thesis, section 10.2.1).
+/// - Replication is pulled: when a link has capacity, the caller asks for the next append, attaches batches and reports
+///   what it sent.
 public struct Raft: Sendable {
     public let node: NodeNumber
     let timing: RaftTiming
@@ -18,32 +17,32 @@ public struct Raft: Sendable {
 
     public internal(set) var hardState: HardState
     public internal(set) var role = RaftRole.follower
-    /// Who leads the term, as far as this node knows.
+    /// The current term's leader, if known.
     public internal(set) var leader: NodeNumber?
     public internal(set) var log: LogSummary
-    /// The end of what is on the local disk.
+    /// The last LSN that is synced to the local disk.
     public internal(set) var durable: LSN
     public internal(set) var committed: LSN
-    /// Where committed entries here contradict the cluster's; see ``RaftNotice/diverged(at:leader:)``.
+    /// The LSN at which locally committed entries conflict with the leader's; see ``RaftNotice/diverged(at:leader:)``.
     public internal(set) var divergedAt: LSN?
     public internal(set) var mayLead = true
 
     var memberships: MembershipHistory
-    /// When this node asks for votes, unless it hears from a leader before.
+    /// When this node starts an election, unless a leader contacts it first.
     var electionDeadline: Instant
     var follower: FollowerState
     var election: Election?
     var leadership: Leadership?
     var takeover = Takeover()
 
-    /// - Parameters:
-    ///   - hardState: As persisted. The log's last term counts when it is later, as after provisioning.
-    ///   - log: What recovery found on disk; all of it is durable.
-    ///   - memberships: The latest membership entries of the log, at least those that are not known to be committed and
-    ///     the one before them. Empty in a node that waits to be let in. Records beyond the base
-    ///     whose entry is not in the log are left out: they were cut, or have not arrived.
-    ///   - committed: The highest commit index known for certain, not later than in `hardState`'s term; ``LSN/zero`` will do.
-    ///   - now: Counts as if a leader was heard of: the node cannot know that none was just before it stopped.
+    /// Restores a node from its persistent state.
+    /// - Parameter hardState: The stored term and vote. The log's last term overrides it if higher, as after
+    ///   provisioning.
+    /// - Parameter log: The recovered log, all of which is durable.
+    /// - Parameter memberships: At least the last committed membership and all later ones; empty on a joining node.
+    ///   Records after the base whose entry is not in the log are ignored.
+    /// - Parameter committed: A lower bound of the commit index as of `hardState`'s term; may be zero.
+    /// - Parameter now: Counts as contact with a leader, since there may have been one just before the restart.
     public init(
         configuration: RaftConfiguration, hardState: HardState, log: LogSummary, memberships: [MembershipRecord],
         committed: LSN, now: Instant
@@ -63,22 +62,22 @@ public struct Raft: Sendable {
         follower = FollowerState(matched: .zero, heard: now)
         electionDeadline = now
         follower.matched = sharedWithEveryLeader
-        // Who is alone has nobody to wait for.
+        // A sole voter campaigns immediately, without an election timeout.
         if membership.voters.map(\.number) != [node] { resetElectionDeadline(now) }
     }
 
     public var term: Term { hardState.term }
     public var votedFor: NodeNumber? { hardState.votedFor }
     public var last: LSN { log.last }
-    /// The one in force: the last in the log, committed or not (thesis, section 4.1).
+    /// The effective membership: the last in the log, committed or not (thesis, section 4.1).
     public var membership: Membership { memberships.current }
-    /// The entry that brought ``membership``.
+    /// The LSN of the entry that holds ``membership``.
     public var membershipLSN: LSN { memberships.lsn }
-    /// The last one that is committed, as far as known here, and the uncommitted ones after it.
+    /// The last membership known to be committed, and the uncommitted ones after it.
     public var membershipRecords: [MembershipRecord] { memberships.records }
     public var ownRole: Role? { membership[node]?.role }
 
-    /// What this leader knows of every other member; empty when it does not lead.
+    /// The replication progress of every other member; empty unless this node leads.
     public var peers: [PeerProgress] { leadership?.peers ?? [] }
     public func progress(of peer: NodeNumber) -> PeerProgress? { leadership?.peers.first { $0.peer == peer } }
 
@@ -86,23 +85,21 @@ public struct Raft: Sendable {
     public var termStart: LSN? { leadership?.noOp }
     /// Whether this leader's first entry is committed, and with it everything before it (Raft, section 8).
     public var noOpCommitted: Bool { leadership.map { committed >= $0.noOp } ?? false }
-    /// Whether this node leads only to hand over its log: it is a witness, or its database cannot serve (any more). It may hold
-    /// committed entries that no other live voter has, and then only it can be elected. As soon as some voter that can
-    /// serve is there and has the log, leadership goes to it. Its database must not become writable.
+    /// Whether this leader is a witness or has no usable database. Such a node may be the only live voter with all
+    /// committed entries. It leads only until a voter that can serve has caught up, and its database must stay
+    /// read-only.
     public var isCaretaker: Bool { role == .leader && !canServe }
-    /// The voter that is being asked to take over.
+    /// The target of the leadership transfer in progress.
     public var transferTarget: NodeNumber? { leadership?.transfer?.target }
 
-    /// When ``RaftEvent/tick`` has something to do, if nothing happens before.
+    /// When the next ``RaftEvent/tick`` is due, unless another event comes first.
     public var nextDeadline: Instant {
         if let leadership { return leadership.heartbeatDue }
         if let election { return min(election.askAgainAt, electionDeadline) }
         return electionDeadline
     }
 
-    /// Takes in what happened; the caller carries out what comes back (``RaftEffects``).
-    ///
-    /// `now` must never be earlier than in a call before.
+    /// Processes an event and returns the effects that the caller must execute. `now` must never decrease.
     public mutating func handle(_ event: RaftEvent, now: Instant) -> RaftEffects {
         var effects = RaftEffects()
         switch event {
@@ -152,7 +149,7 @@ public struct Raft: Sendable {
         }
     }
 
-    /// The local log is on disk up to `position`.
+    /// Records that the local log is synced up to `position`.
     private mutating func advanceDurable(to position: LogPosition, _ now: Instant, _ effects: inout RaftEffects) {
         guard position.lsn > durable, log.contains(position) else { return }
         durable = position.lsn
@@ -177,13 +174,13 @@ public struct Raft: Sendable {
         }
     }
 
-    /// Whether this node could do a leader's whole work.
+    /// Whether this node is a voter whose database could serve as primary.
     var canServe: Bool { mayLead && roleForElection?.mayLead == true }
 
-    /// Who cannot serve leaves those who can a whole timeout more.
+    /// Restarts the election timer. A node without a usable database waits one extra timeout, so that others win first.
     ///
-    /// - Parameter isRetry: An election has just failed. Only then is the whole range of timeouts needed, to keep two candidates
-    ///   apart; the first attempt is a pre-vote, which disturbs nobody, and comes sooner.
+    /// - Parameter isRetry: Uses the full random range, to separate candidates after a failed election. A first attempt
+    ///   is a harmless pre-vote and starts sooner.
     mutating func resetElectionDeadline(_ now: Instant, isRetry: Bool = false) {
         let patience = canServe ? timing.electionMin : timing.electionMin + timing.electionMax
         let range = timing.electionMax - timing.electionMin

@@ -1,16 +1,16 @@
-/// What a node's Raft is told once, when it is made.
+/// The fixed settings of one node's Raft instance.
 public struct RaftConfiguration: Sendable, Hashable {
-    /// This node.
+    /// The local node's number.
     public var node: NodeNumber
-    /// A follower that hears nothing for a random time between the two asks for votes. The lower bound is also how long a
-    /// follower that heard from a leader refuses to vote, and how long a leader lives without a majority.
+    /// The range of the randomised election timeout. The minimum is also how long a follower refuses votes after leader
+    /// contact, and how long a leader stays without a quorum.
     public var electionTimeoutMin: Duration
     public var electionTimeoutMax: Duration
-    /// How often a leader is heard of at least; well below `electionTimeoutMin`. It speaks more often if its lease needs it.
+    /// The maximum time between heartbeats, well below `electionTimeoutMin`. Shortened if the leader lease requires it.
     public var heartbeatInterval: Duration
-    /// Then nobody is elected without ``RaftEvent/campaign`` or a transfer.
+    /// If set, elections start only through ``RaftEvent/campaign`` or a leadership transfer.
     public var disableAutoElection: Bool
-    /// Of the election timeouts. Different on every node, and at every start.
+    /// Seeds the randomised election timeouts. Must differ between nodes and between restarts.
     public var seed: UInt64
 
     public init(
@@ -27,30 +27,32 @@ public struct RaftConfiguration: Sendable, Hashable {
     }
 }
 
-/// The configuration's durations in nanoseconds, in a sane order.
+/// Raft's timeouts in nanoseconds, derived from the configuration and clamped to be consistent.
 struct RaftTiming: Sendable {
     let electionMin: UInt64
     let electionMax: UInt64
     let heartbeat: UInt64
-    /// A leader whose commit index moves tells idle followers at once, but not more often than this.
+    /// The minimum interval between commit index updates to idle followers.
     let commitPush: UInt64 = 5_000_000
-    /// How long an answered heartbeat lets clients trust the leader (``Raft/leaseMax``).
+    /// The leader lease that an answered heartbeat grants, at most ``Raft/leaseMax``.
     let lease: UInt64
-    /// How long a leader that was elected before that time was over confirms nothing. Longer, since clocks differ.
+    /// How long a leader elected during its predecessor's lease withholds acknowledgements: the lease plus a margin for
+    /// clock drift.
     let leaseWait: UInt64
-    /// Followers whose leader's process has ended ask for votes within this time.
+    /// The maximum random delay before a follower campaigns after its leader's process exits.
     let goneSpread: UInt64 = 40_000_000
-    /// A site's feeder is replaced when it is silent for so long, or stores nothing for so long.
+    /// How long a standby site's feeder may be silent, or make no progress, before it is replaced.
     var feederSilence: UInt64 { 2 * lease }
     var feederStall: UInt64 { 20 * lease }
-    /// A primary site that is silent for so long counts as lost. Its leader has confirmed nothing for half of that.
+    /// How long the primary site must be silent before a takeover. Its leader stops acknowledging commits after half of
+    /// this.
     var siteSilence: UInt64 { max(electionMax, 2 * electionMin) }
 
     init(_ configuration: RaftConfiguration) {
         electionMin = max(configuration.electionTimeoutMin.wholeNanoseconds, 1)
         electionMax = max(configuration.electionTimeoutMax.wholeNanoseconds, electionMin + 1)
         lease = min(electionMin, Raft.leaseMax.wholeNanoseconds)
-        // Often enough that a lease does not run out between two of them.
+        // Send heartbeats often enough that the lease does not expire between them.
         heartbeat = max(min(configuration.heartbeatInterval.wholeNanoseconds, lease / 3), 1)
         leaseWait = lease + lease / 20
     }

@@ -3,35 +3,34 @@
 /// Effects of one event must not overtake those of an earlier one: if persisting is asynchronous, all that follows waits
 /// behind it, that of later events too.
 public struct RaftEffects: Sendable, Hashable {
-    /// 1. To be on disk (fsynced) before anything below is done. Everything the node says from now on relies on it: a
-    /// vote that is forgotten in a crash elects two leaders (Raft, section 5.2).
+    /// 1. The term and vote to sync before any other effect. A vote that is lost in a crash can elect two leaders
+    /// (Raft, section 5.2).
     public var hardState: HardState?
 
-    /// 2. Remove the whole log; it begins after this entry now. Durable like a truncation.
+    /// 2. Durably discard the whole log and restart it after this entry.
     public var restartLogAfter: LogPosition?
 
     /// 2. Remove everything after this LSN from the local log, before `store`. Never below the committed LSN.
     public var truncateAfter: LSN?
 
-    /// 3. A follower writes these batches of the append that it was given, and only these, each whole, in this order. It
-    /// reports ``RaftEvent/durable(_:)`` when they are on disk; nothing needs to wait for that, since no answer counts
-    /// them before.
+    /// 3. The batches of the received append that a follower must write, each atomically and in order. The write may be
+    /// asynchronous: they are acknowledged only after ``RaftEvent/durable(_:)``.
     public var store: [BatchDescriptor] = []
 
     /// 4. A leader writes this batch to its own log, like a proposal: a membership change if it carries one, else a no-op.
     public var append: BatchDescriptor?
 
-    /// 5. To be sent once `hardState` is on disk, in any order; all belong on the control connection. Losing one does no harm.
+    /// 5. Messages to send on the control connection once `hardState` is on disk. They may be reordered or lost.
     public var messages: [OutboundMessage] = []
 
     /// 6. Peers for which ``Raft/nextAppend(to:)`` may have become non-nil.
     public var pump: [NodeNumber] = []
 
-    /// 7. The new commit index, when it moved: everything up to it is final. At a follower it is also durable here; at a
-    /// leader it is durable at a majority, which need not include itself.
+    /// 7. The new commit index, if it advanced. On a follower these entries are durable locally; on a leader they are
+    /// durable on a majority that may exclude it.
     public var committed: LSN?
 
-    /// 8. What an operator, the log and the state machine of the database want to hear, in order.
+    /// 8. Notifications for logging, status and the database's state machine, in order.
     public var notices: [RaftNotice] = []
 
     public init() {}

@@ -1,38 +1,37 @@
-/// What can happen to a node.
+/// An input to the Raft state machine.
 public enum RaftEvent: Sendable, Hashable {
-    /// Time has passed. Due at ``Raft/nextDeadline`` at the latest; while the log is busy every 5 to 10 ms, which is when
-    /// idle followers hear of new commits.
+    /// Runs Raft's timers. Due by ``Raft/nextDeadline``, and every 5 to 10 ms under load so that idle followers learn
+    /// of commits.
     case tick
     case message(from: NodeNumber, RaftMessage)
-    /// Appends to that peer go over a new connection: what was sent and is not confirmed may be lost. A leader asks where
-    /// the peer's log ends before it sends more.
+    /// The connection to the peer was replaced, so unacknowledged appends may be lost. The leader probes before sending
+    /// more.
     case lineReset(to: NodeNumber)
-    /// The peer closed all its connections and its port refuses new ones, as when its process has ended. A follower whose
-    /// leader that is does not wait for the election timeout. A firewall can look the same, so a leader that is elected for
-    /// this reason confirms nothing while the old one may still be trusted (``Raft/mayConfirm(_:)``).
+    /// The peer's connections closed and its port refuses new ones, as when its process exits. Its followers campaign
+    /// without waiting for the election timeout. A firewall can look the same, so the new leader waits out the old
+    /// lease (``Raft/mayConfirm(_:)``).
     case processEnded(NodeNumber)
     /// The local log is on disk up to and including this entry (a batch's ``BatchDescriptor/end``), and so are all
     /// truncations before it. Reports come in the order of the writes. One for an entry that has been truncated
     /// meanwhile is recognised by its term.
     case durable(LogPosition)
-    /// The log's front was removed: it begins after this LSN now, which must be committed.
+    /// The log was purged up to and including this LSN, which must be committed.
     case trimmed(through: LSN)
-    /// The local database has been replaced by a copy that holds everything up to this committed entry, and this
-    /// was the last membership at or before it (Raft, section 7: InstallSnapshot). `asOf` is the term that the source of the
-    /// copy was in when it knew that entry to be committed. What the log holds beyond a matching entry stays; a log without
-    /// it begins anew.
+    /// The local database was replaced by a copy as of this committed entry and membership (Raft, section 7:
+    /// InstallSnapshot). `asOf` is the term in which the donor knew the entry to be committed. A log that contains the
+    /// entry is kept; any other is discarded.
     case provisioned(through: LogPosition, MembershipRecord, asOf: Term)
     /// An operator, or the bootstrap, wants this node to lead: it asks for votes now, even if a leader is alive.
     case campaign
     /// Hands leadership to that voter, or to the most caught-up one.
     case transferLeadership(to: NodeNumber?)
-    /// Gives leadership up, whoever takes it.
+    /// Makes the leader step down without choosing a successor.
     case stepDown(reason: String)
-    /// Whether the local database could serve. While not, this node ignores ``TimeoutNow`` and ``campaign``, and after a
-    /// timeout it leaves the election to others for longer; if nobody is elected it leads as a caretaker
-    /// (``Raft/isCaretaker``). A leader does not step down, but becomes one. True at the start.
+    /// Reports whether the local database could serve as primary; initially true. While false, the node ignores
+    /// ``TimeoutNow`` and ``campaign`` and uses a longer election timeout. If it leads, it does so as a caretaker
+    /// (``Raft/isCaretaker``).
     case mayLead(Bool)
-    /// Last resort when the majority is gone for good: this node, alone, becomes the cluster, with this membership whose
-    /// only voter it must be. What the lost majority had committed beyond this log is lost.
+    /// Forced recovery after the permanent loss of the quorum: installs a membership in which this node is the only
+    /// voter. Committed entries missing from its log are lost.
     case forceMembership(Membership, bytes: Int)
 }

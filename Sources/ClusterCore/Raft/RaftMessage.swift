@@ -1,7 +1,7 @@
-/// What nodes say to each other. Everything but ``append(_:)`` is small and belongs on the control connection; appends
-/// follow the bulk, so heartbeats and answers may overtake them.
+/// A Raft message between members. Appends use the bulk session; all others use the control connection and may overtake
+/// them.
 ///
-/// Any message may come late, twice, out of order or not at all.
+/// Any message may be delayed, duplicated, reordered or lost.
 public enum RaftMessage: Sendable, Hashable {
     case voteRequest(VoteRequest)
     case voteReply(VoteReply)
@@ -12,7 +12,7 @@ public enum RaftMessage: Sendable, Hashable {
     case timeoutNow(TimeoutNow)
     case standby(StandbyMessage)
 
-    /// Whether it goes with the bulk of the log.
+    /// Whether the message is sent on the bulk session rather than the control connection.
     public var isBulk: Bool {
         switch self {
         case .append: true
@@ -21,15 +21,15 @@ public enum RaftMessage: Sendable, Hashable {
     }
 }
 
-/// RequestVote (Raft, section 5.2), or the question whether it would be answered with yes (thesis, section 9.6).
+/// RequestVote (Raft, section 5.2) or PreVote (thesis, section 9.6).
 public struct VoteRequest: Sendable, Hashable {
-    /// The term that the vote is for. Of a pre-vote: one above the asker's term, in which no election has begun yet.
+    /// The term that the candidate campaigns for. In a pre-vote it is the candidate's term plus one.
     public var round: Term
     public var isPreVote: Bool
     /// The end of the candidate's log.
     public var last: LogPosition
-    /// Set when the leader itself, or an operator, wants this election: then nobody refuses for a live leader's sake
-    /// (thesis, section 4.2.3).
+    /// Set for a leadership transfer or a forced election: voters then ignore that a leader is alive (thesis, section
+    /// 4.2.3).
     public var overridesLeader: Bool
 
     public init(round: Term, isPreVote: Bool, last: LogPosition, overridesLeader: Bool) {
@@ -46,21 +46,21 @@ public enum VoteRefusal: UInt8, Sendable, Hashable, CaseIterable {
     case leaderIsAlive = 1
     /// The candidate's log ends before the voter's.
     case logIsBehind = 2
-    /// The voter gave its vote of that term to another.
+    /// The voter already voted for another candidate in that term.
     case votedForAnother = 3
     /// The voter has seen a later term.
     case termIsOver = 4
 }
 
 public struct VoteReply: Sendable, Hashable {
-    /// The voter's own term, after it took the request in.
+    /// The voter's term after processing the request.
     public var term: Term
-    /// What was asked for.
+    /// The term for which the vote was requested.
     public var round: Term
     public var isPreVote: Bool
-    /// nil when the vote is given.
+    /// Why the vote was refused; nil if it was granted.
     public var refusal: VoteRefusal?
-    /// Of a vote that is given: the voter heard of a leader so lately that clients may still trust that leader.
+    /// Set on a granted vote if the previous leader's lease may still be valid.
     public var overtakesLease: Bool
 
     public init(term: Term, round: Term, isPreVote: Bool, refusal: VoteRefusal?, overtakesLease: Bool = false) {
@@ -74,15 +74,15 @@ public struct VoteReply: Sendable, Hashable {
 
 /// AppendEntries (Raft, section 5.3). Without batches it asks whether the logs agree at `prev`, and tells the commit index.
 public struct AppendEntries: Sendable, Hashable {
-    /// The leader's.
+    /// The leader's term.
     public var term: Term
     /// The entry before the first batch.
     public var prev: LogPosition
-    /// Consecutive. Their payloads travel beside this message, in the same order.
+    /// Descriptors of consecutive batches. Their payloads are sent with the message, in the same order.
     public var batches: [BatchDescriptor]
     /// The leader's commit index, which may lie beyond what this message carries.
     public var commit: LSN
-    /// It comes from a neighbour at a site that stands by, not from the leader.
+    /// Whether a standby site's feeder forwarded this append, instead of the leader sending it.
     public var isPassedOn: Bool
 
     public init(term: Term, prev: LogPosition, batches: [BatchDescriptor], commit: LSN, isPassedOn: Bool = false) {
@@ -98,16 +98,16 @@ public struct AppendReply: Sendable, Hashable {
     public enum Verdict: Sendable, Hashable {
         /// The logs are equal up to `received`, of which everything up to `durable` is on the follower's disk.
         case accepted(durable: LSN, received: LSN)
-        /// The logs differ at `prev`, or the follower's ends before it. `runs` tell its terms from its commit index to
-        /// `last`, which is not beyond `prev`; if there are more than ``runsMax``, the latest. So one answer is enough to
-        /// find where the logs part, and it is always at the edge of a batch.
+        /// The follower's log does not contain `prev`. `runs` lists its terms from its commit index to `last` (at most
+        /// `prev`), limited to the newest ``runsMax``. The leader can thus find the divergence, a batch boundary, in
+        /// one round trip.
         case rejected(prev: LSN, runs: [TermRun], last: LSN)
     }
 
-    /// The most runs that a rejection carries.
+    /// The maximum number of term runs in a rejection.
     public static let runsMax = 64
 
-    /// The follower's.
+    /// The follower's term.
     public var term: Term
     public var verdict: Verdict
 
@@ -117,15 +117,15 @@ public struct AppendReply: Sendable, Hashable {
     }
 }
 
-/// Keeps the followers from electing another, and tells them the commit index.
+/// The leader's periodic message, which prevents elections and carries the commit index.
 public struct Heartbeat: Sendable, Hashable {
     public var term: Term
-    /// The leader's own, also if the follower has less: it must know how far it is behind (``Raft/isSettled``).
+    /// The leader's commit index, even if it is beyond the follower's log, so that the follower knows its lag
+    /// (``Raft/isSettled``).
     public var commit: LSN
-    /// The leader's clock when it sent this; comes back in the answer.
+    /// The leader's clock at sending, echoed in the reply.
     public var sentAt: Instant
-    /// Until when the follower may trust this leader, by the follower's own clock; in the past when it may not. Nil from releases
-    /// that did not tell.
+    /// When the leader's lease expires, on the follower's clock; in the past if there is none. Nil from older releases.
     public var trustedUntil: Instant?
 
     public init(term: Term, commit: LSN, sentAt: Instant, trustedUntil: Instant? = nil) {
@@ -137,16 +137,17 @@ public struct Heartbeat: Sendable, Hashable {
 }
 
 public struct HeartbeatReply: Sendable, Hashable {
-    /// The follower's.
+    /// The follower's term.
     public var term: Term
     /// ``Heartbeat/sentAt`` of the heartbeat that this answers.
     public var sentAt: Instant
-    /// As in ``AppendReply/Verdict/accepted(durable:received:)``: heals answers that were lost.
+    /// The follower's durable and received LSNs, as in an append reply. They make up for lost replies.
     public var durable: LSN
     public var received: LSN
     /// Whether the follower's database could serve, were it to take over.
     public var mayLead: Bool
-    /// The follower's clock when it sent this, for ``Heartbeat/trustedUntil``. Nil for leaders that do not tell that.
+    /// The follower's clock at sending, the basis of ``Heartbeat/trustedUntil``. Nil if the leader runs an older
+    /// release.
     public var clock: Instant?
 
     public init(

@@ -1,7 +1,7 @@
-/// What a node does in its cluster at the moment.
+/// A node's current role in Raft.
 public enum RaftRole: String, Sendable, Hashable, Codable {
     case follower
-    /// Has not heard from a leader and asks whether an election would succeed.
+    /// The node is running a pre-vote to learn whether it could win an election.
     case preCandidate
     case candidate
     case leader
@@ -9,89 +9,89 @@ public enum RaftRole: String, Sendable, Hashable, Codable {
 
 /// Why a node's role changed.
 public enum RoleChangeReason: Sendable, Hashable {
-    /// No leader was heard of for an election timeout.
+    /// No leader made contact within the election timeout.
     case electionTimeout
-    /// By ``RaftEvent/campaign``.
+    /// An election was requested through ``RaftEvent/campaign``.
     case forced
     /// The previous leader asked this node to take over.
     case transferred
-    /// A majority said that it would vote, or did.
+    /// A majority granted the pre-vote or vote.
     case majority
     /// A majority voted for this node although it cannot serve: see ``Raft/isCaretaker``.
     case caretaker
     /// A candidate found no majority before its timeout.
     case noMajority
-    /// That node leads the term.
+    /// The given node turned out to be the current term's leader.
     case leaderAppeared(NodeNumber)
-    /// That node's message had a later term.
+    /// A message from the given node had a higher term.
     case laterTerm(from: NodeNumber)
     /// No majority answered a leader within the minimal election timeout (check-quorum, thesis section 6.2).
     case quorumLost
     /// The leader's own removal, or its change into a member that may not lead, was committed.
     case removed
-    /// By ``RaftEvent/stepDown(reason:)``.
+    /// The leader was asked to step down (``RaftEvent/stepDown(reason:)``).
     case requested(String)
-    /// ``RaftEvent/mayLead(_:)`` said no.
+    /// The local database cannot serve as primary (``RaftEvent/mayLead(_:)``).
     case mayNotLead
-    /// By ``RaftEvent/forceMembership(_:bytes:)``.
+    /// A forced recovery made this node the only voter.
     case forcedMembership
-    /// The primary site is silent, also for the arbiter.
+    /// Neither this standby site nor the arbiter can reach the primary site.
     case siteLost
-    /// Neither the arbiter nor the other sites answer.
+    /// The leader can reach neither the arbiter nor the other sites.
     case siteCutOff
-    /// By ``RaftEvent/provisioned(through:_:asOf:)``.
+    /// The local database was replaced by a copy.
     case provisioned
 }
 
 /// Why no election was started when it was due or asked for.
 public enum ElectionObstacle: Sendable, Hashable {
-    /// No member, or one that does not vote; a witness, if it was asked to.
+    /// The node is not a voting member, or it is a witness that was explicitly asked to campaign.
     case notEligible(Role?)
-    /// ``RaftEvent/mayLead(_:)`` said no.
+    /// The local database cannot serve as primary (``RaftEvent/mayLead(_:)``).
     case mayNotLead
     case automaticElectionDisabled
     case alreadyLeader
-    /// Committed entries here contradict the cluster's.
+    /// Locally committed entries conflict with the cluster's log.
     case diverged
-    /// The membership was forced elsewhere, and what it is now has not arrived here.
+    /// A forced recovery happened elsewhere, and its membership has not arrived yet.
     case superseded
 }
 
-/// Why leadership was not handed over.
+/// Why a leadership transfer was refused or aborted.
 public enum TransferObstacle: Error, Hashable {
     case notLeader
-    /// Not a member that may lead, or this node itself.
+    /// The transfer target is this node, or is not a member that may lead.
     case notEligible(NodeNumber)
-    /// Nobody else who may lead was heard from lately.
+    /// No other eligible member has answered recently.
     case noCandidate
     /// The target's database could not serve.
     case mayNotLead(NodeNumber)
     case alreadyTransferring(to: NodeNumber)
     /// The target did not take over within an election timeout.
     case timedOut
-    /// Leadership was lost otherwise.
+    /// This node lost leadership before the transfer completed.
     case leadershipLost
-    /// The leader's own database went on taking writes.
+    /// Writes on the leader's database could not be drained.
     case notDrained(reason: String)
 }
 
-/// What is worth saying: every failover has its reason here, and every one that did not happen.
+/// A Raft event to report to operators, including why each failover did or did not happen.
 public enum RaftNotice: Sendable, Hashable {
     case roleChanged(from: RaftRole, to: RaftRole, term: Term, reason: RoleChangeReason)
-    /// nil: none is known.
+    /// The known leader changed; nil means that there is none.
     case leaderChanged(NodeNumber?, term: Term)
-    /// This node asks for votes of that term, or whether it would get them.
+    /// This node started an election or pre-vote for the term `round`.
     case electionStarted(round: Term, isPreVote: Bool)
     case electionNotStarted(ElectionObstacle)
     /// An election timeout went by without a majority. `granted` counts this node.
     case electionStalled(round: Term, isPreVote: Bool, granted: Int, needed: Int, refusals: [NodeNumber: VoteRefusal])
-    /// The leader's no-op is committed: all that any earlier leader committed is, and is known here.
+    /// The new leader's no-op is committed, and with it every entry of earlier terms.
     case termEstablished(Term, noOp: LSN)
 
-    /// Effective from now on, though not yet committed.
+    /// A membership entry was appended. It is effective immediately, before it commits.
     case membershipChanged(Membership, at: LSN)
     case membershipCommitted(Membership, at: LSN)
-    /// A change that was not committed is gone; this one is in force again.
+    /// An uncommitted membership change was truncated, and the previous membership applies again.
     case membershipRolledBack(to: Membership, removed: LSN)
 
     case transferStarted(to: NodeNumber)
@@ -99,17 +99,16 @@ public enum RaftNotice: Sendable, Hashable {
 
     /// The peer needs entries that this leader no longer keeps.
     case needsProvision(NodeNumber, lastCommon: LSN, firstKept: LSN)
-    /// The peer's log can be continued again.
+    /// A peer that needed a database copy can replicate from the log again.
     case provisioned(NodeNumber, from: LSN)
 
-    /// The peer denies to have what it confirmed. Unless that is an answer from before it confirmed, its disk lost what it had
-    /// promised to keep: the guarantee is one copy short. It is fed again.
+    /// The peer lacks entries that it acknowledged. Unless the reply is stale, its disk lost synced data and they have
+    /// one copy fewer. The leader resends them.
     case confirmedEntriesMissing(NodeNumber, confirmed: LSN, found: LSN)
 
-    /// The leader's log contradicts what is committed here, at that LSN. Happens only after
-    /// ``RaftEvent/forceMembership(_:bytes:)`` elsewhere, or when a disk lost what it had confirmed. This node takes
-    /// no more entries and does not campaign; it has to be provisioned anew.
+    /// The leader's log conflicts with a locally committed entry. This happens only after a forced recovery elsewhere,
+    /// or if a disk lost synced data. The node stops replicating and campaigning until it is provisioned again.
     case diverged(at: LSN, leader: NodeNumber)
-    /// The message makes no sense and was ignored.
+    /// An invalid message from a peer was ignored.
     case malformed(from: NodeNumber, String)
 }

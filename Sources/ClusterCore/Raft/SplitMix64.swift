@@ -1,6 +1,6 @@
-/// The chance of the core: a small generator whose whole future follows from its seed, so that any run can be replayed.
+/// A small seeded random number generator, so that any run can be replayed. Not for secrets.
 ///
-/// Steele, Lea, Flood: "Fast Splittable Pseudorandom Number Generators" (OOPSLA 2014). Not for secrets.
+/// Steele, Lea, Flood: "Fast Splittable Pseudorandom Number Generators" (OOPSLA 2014).
 public struct SplitMix64: RandomNumberGenerator, Sendable, Hashable {
     private var state: UInt64
 

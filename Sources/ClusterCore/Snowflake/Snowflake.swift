@@ -4,12 +4,12 @@ public struct Snowflake: Sendable, Hashable {
     /// 2024-01-01T00:00:00Z, in milliseconds since 1970.
     public static let epochMs: UInt64 = 1_704_067_200_000
     public static let idsPerMs: UInt16 = 4_096
-    /// How far a clock may jump back while ids go on being made, in the last millisecond that was seen.
+    /// How far the clock may jump back before id generation pauses. Until then ids use the last timestamp seen.
     public static let toleratedBackwardJumpMs: UInt64 = 1_000
 
     public enum Outcome: Sendable, Hashable {
         case id(UInt64)
-        /// Ask again when the clock (milliseconds since 1970) shows this: the present millisecond is used up, or the clock has
+        /// Retry at this time, in milliseconds since 1970: the current millisecond's ids are used up, or the clock
         /// jumped back too far.
         case waitUntil(ms: UInt64)
         /// The clock is before the epoch or after its end in 2093.
@@ -17,9 +17,9 @@ public struct Snowflake: Sendable, Hashable {
     }
 
     public let node: NodeNumber
-    /// Since the epoch.
+    /// The timestamp of the last id, in milliseconds since ``epochMs``.
     private var lastMs: UInt64 = 0
-    /// Of the next id within `lastMs`.
+    /// The next id's sequence number within the millisecond `lastMs`.
     private var sequence: UInt16 = 0
 
     /// - Parameter startingAfterMs: The millisecond since 1970 of the last id that this node may have made before; ids

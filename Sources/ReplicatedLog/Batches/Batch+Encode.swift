@@ -33,8 +33,8 @@ extension Batch {
             rawBytes: rawBytes, appendedMs: appendedMs)
     }
 
-    /// The same entries with the payload in another codec, or as it is when that does not shrink it. What comes out
-    /// does not depend on how the payload was stored before, only on the release of liblz4.
+    /// Re-encodes the batch with another codec; a payload that does not shrink stays uncompressed. The result depends
+    /// only on the entries and the liblz4 version, not on the previous codec.
     public func recoded(_ codec: Codec) throws(WALError) -> Batch {
         if header.codec == codec { return self }
         let raw: ByteBuffer
@@ -47,14 +47,14 @@ extension Batch {
             rawBytes: header.rawBytes, appendedMs: header.appendedMs)
     }
 
-    /// - Returns: the codec in which `raw` was appended.
+    /// Appends the payload `raw` to `bytes`, compressed if that shrinks it, and returns the codec used.
     private static func store(_ raw: ByteBuffer, codec: Codec, in bytes: inout ByteBuffer) -> Codec {
         if codec == .lz4, LZ4.compress(raw, to: &bytes) { return .lz4 }
         bytes.writeImmutableBuffer(raw)
         return .none
     }
 
-    /// Puts the header into the space that was left for it in front of the payload.
+    /// Completes a batch by writing its header into the space reserved before the payload.
     private static func finish(
         _ content: ByteBuffer, kind: BatchKind, codec: Codec, first: LSN, count: Int, term: Term, ranges: [GTIDRange],
         rawBytes: Int, appendedMs: UInt64?

@@ -4,7 +4,7 @@ import NIOCore
 /// Consecutive entries of one term, encoded: the unit on disk and on the wire.
 public struct Batch: Hashable, Sendable {
     public let header: BatchHeader
-    /// Header and payload, exactly as they lie on disk and go on the wire.
+    /// The encoded header and payload, as stored on disk and sent to peers.
     public let bytes: ByteBuffer
 
     public var first: LSN { header.first }
@@ -14,7 +14,7 @@ public struct Batch: Hashable, Sendable {
     public var kind: BatchKind { header.kind }
     public var gtidRanges: [GTIDRange] { header.gtidRanges }
 
-    /// How many entries a batch holds at most.
+    /// The maximum number of entries in a batch.
     public static let entriesMax = 16_384
     /// How large a payload may be before compression, in bytes. A larger transaction is cut into fragments.
     public static let rawBytesMax = 64 << 20
@@ -24,11 +24,11 @@ public struct Batch: Hashable, Sendable {
         self.bytes = bytes
     }
 
-    /// Takes one batch from the front of `buffer`, as a slice of it; the buffer stays as it was when that fails.
+    /// Parses one batch from the front of `buffer` without copying. On failure the buffer is unchanged.
     ///
-    /// Nothing is allocated for the payload before magic, version, lengths and both checksums have been verified.
-    /// An encrypted batch is refused: members exchange them as they were before.
-    /// - Parameter bytesMax: how large the batch may be as a whole.
+    /// Nothing is allocated for the payload until magic, version, lengths and both checksums are verified. An encrypted
+    /// batch is rejected, because members exchange only unencrypted batches.
+    /// - Parameter bytesMax: The size limit for header and payload together.
     public init(parsing buffer: inout ByteBuffer, bytesMax: Int) throws(WALError) {
         do throws(BatchFault) {
             try self.init(peeking: buffer, at: buffer.readerIndex, bytesMax: bytesMax)
@@ -55,7 +55,7 @@ public struct Batch: Hashable, Sendable {
 }
 
 extension Batch {
-    /// The entries, decompressed if need be. Their bodies are slices of one buffer.
+    /// Decodes the batch's entries, decompressing if necessary. Their bodies are slices of one buffer.
     public func entries() throws(WALError) -> [Entry] {
         do {
             return try decoded()
@@ -78,7 +78,7 @@ extension Batch {
         }
     }
 
-    /// The transaction that the entry at `lsn` is, or is a fragment of; nil for other entries and outside the batch.
+    /// The GTID of the transaction or fragment at `lsn`; nil for other entry kinds and LSNs outside the batch.
     public func gtid(at lsn: LSN) -> GTID? { header.gtid(at: lsn) }
 }
 
@@ -95,7 +95,7 @@ extension BatchHeader {
         return nil
     }
 
-    /// Where `gtid` lies; nil when it is not in the batch.
+    /// The LSN of the entry with `gtid`; nil if it is not in this batch.
     func lsn(of gtid: GTID) -> LSN? {
         var lsn = first
         for range in gtidRanges {
@@ -105,7 +105,7 @@ extension BatchHeader {
         return nil
     }
 
-    /// The first transaction that `position` does not cover; nil when it covers them all.
+    /// The LSN of the batch's first transaction after `position`; nil if `position` covers the whole batch.
     func firstLSN(notCoveredBy position: GTIDPosition) -> LSN? {
         var lsn = first
         for range in gtidRanges {

@@ -1,9 +1,9 @@
 import ClusterCore
 import Cryptography
 
-/// Why bytes are not a batch.
+/// Why a batch could not be decoded.
 public enum BatchFault: Error, Hashable, Sendable {
-    /// The bytes end before the batch does; `needed` counts from the batch's first byte.
+    /// The input is truncated. `needed` counts from the batch's first byte.
     case incomplete(needed: Int, available: Int)
     /// Zeros where a batch should begin: unwritten space.
     case unwritten
@@ -12,15 +12,15 @@ public enum BatchFault: Error, Hashable, Sendable {
     case payloadChecksum
     /// A valid header of a format that this version does not know.
     case newerVersion(UInt8)
-    /// More bytes than the receiver takes.
+    /// The batch exceeds the reader's size limit.
     case tooLarge(bytes: Int, limit: Int)
-    /// A field of a header whose checksum is right has a value that makes no sense.
+    /// The header's checksum is correct, but a field has an invalid value.
     case nonsense(String)
     /// The payload does not decompress to the declared size, or its entries do not fill it exactly.
     case payload(String)
-    /// It is encrypted with a key that the log does not have.
+    /// The batch is encrypted with a key that the log lacks.
     case unknownKey(KeyID)
-    /// A valid batch, but not the one that follows here.
+    /// The batch is valid, but its LSN or term does not continue the previous batch.
     case discontinuous(expected: LSN, found: LSN, term: Term)
 }
 

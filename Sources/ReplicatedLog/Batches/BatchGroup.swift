@@ -1,41 +1,42 @@
 import ClusterCore
 import NIOCore
 
-/// Takes the bodies of a group of batches apart, one after the other.
+/// Splits the entry bodies of a ``BatchGroup`` into streams of similar data, such as columns, which compress better.
 public protocol BodySplitting {
-    /// Appends what remains of `body` to `output`; false, and nothing appended, when it can't be taken apart.
+    /// Moves data from `body` into the streams and appends the remainder to `output`. Returns false and appends nothing
+    /// if the body cannot be split.
     mutating func split(_ body: ByteBuffer, to output: inout ByteBuffer) -> Bool
-    /// What was taken out of all of them, in pieces of bytes of one kind. Called once, at the end.
+    /// Returns the data extracted from all bodies, one buffer per kind of data. Called once, after the last body.
     mutating func streams() -> [ByteBuffer]
 }
 
-/// The other end of a ``BodySplitting``.
+/// Rebuilds the entry bodies that a ``BodySplitting`` split into streams.
 public protocol BodyJoining {
-    /// - Parameter streams: all pieces in one; nil when they can't be such.
+    /// Takes the concatenated streams of a batch group. Fails if they are malformed.
     init?(_ streams: ByteBuffer)
-    /// Takes what remained of a body of `length` bytes from the front of `input` and appends the body to `output`; false
-    /// when it can't be one.
+    /// Reads the remainder of a split body from `input` and appends the rebuilt body of `length` bytes to `output`.
+    /// Returns false if the input is malformed.
     mutating func join(_ length: Int, from input: inout ByteBuffer, to output: inout ByteBuffer) -> Bool
 }
 
-/// Several batches as they go together over a line that compresses by itself: uncompressed, and sorted by what their bytes are.
+/// The wire format for several batches on a compressed link: uncompressed, with similar data grouped into streams.
 ///
-/// A magic number, the number of batches, the length of the following without the streams (each u32, little-endian); then each batch as in
-/// ``TrimmedBatch``, with what remained of a body in place of a trimmed one; then the streams.
+/// Layout: magic, batch count and the length of the batches without the streams (each u32, little-endian); each batch
+/// as in ``TrimmedBatch``, with the remainders of split bodies in place of trimmed bodies; the streams.
 ///
-/// Each batch that comes out is checked against its header's checksum of the payload, so a body is either as it was or refused.
+/// Each decoded batch is verified against the payload checksum in its header.
 public enum BatchGroup {
     static let magic: UInt32 = 0x3147_5357  // "WSG1"
     private static let prefixBytes = 12
-    /// The batches of a group together, as they come out.
+    /// The limit on the total decoded size of a group's batches.
     public static let bytesMax = 16 << 20
 
-    /// Whether these bytes begin as a group does; a batch by itself begins otherwise.
+    /// Whether `bytes` starts with the magic number of a batch group.
     public static func isOne(_ bytes: ByteBuffer) -> Bool {
         bytes.little(UInt32.self, at: bytes.readerIndex) == magic
     }
 
-    /// - Returns: the group in pieces, of which large ones hold bytes of one kind.
+    /// Encodes a batch group as several buffers. Each large buffer holds one kind of data.
     public static func write(_ batches: [Batch], _ splitting: some BodySplitting) throws(WALError) -> [ByteBuffer] {
         var splitting = splitting
         var skeleton = ByteBuffer()
@@ -56,7 +57,7 @@ public enum BatchGroup {
         try EntryForms.write(raw, count: batch.header.count, to: &bytes) { splitting.split($0, to: &$1) }
     }
 
-    /// - Returns: the batches, uncompressed.
+    /// Decodes a batch group into uncompressed batches.
     public static func read<Joining: BodyJoining>(
         _ bytes: ByteBuffer, bytesMax: Int = bytesMax, _: Joining.Type
     ) throws(WALError) -> [Batch] {

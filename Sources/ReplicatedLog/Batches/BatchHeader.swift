@@ -2,29 +2,28 @@ import CChecksum
 import ClusterCore
 import NIOCore
 
-/// What a batch says of itself, without its payload. The byte layout is in this module's README.
+/// The metadata that precedes a batch's payload. The byte layout is in this module's README.
 public struct BatchHeader: Hashable, Sendable {
     public let kind: BatchKind
     public let codec: Codec
     public let first: LSN
-    /// How many entries.
+    /// The number of entries in the batch.
     public let count: Int
     public let term: Term
-    /// The transactions of the batch, in order; of a fragment the transaction that it belongs to.
+    /// The GTIDs of the batch's transactions, in order. A fragment has the GTID of its transaction.
     public let gtidRanges: [GTIDRange]
     /// The payload's size before compression, in bytes.
     public let rawBytes: Int
     /// The payload's size as stored, in bytes.
     public let storedBytes: Int
     let payloadChecksum: UInt32
-    /// When the leader added the batch to its log, in milliseconds since 1970 by its clock. It never goes back within a log,
-    /// as long as the log is open. Nil in batches of version 1, which had no such field.
+    /// When the leader appended the batch, in milliseconds since 1970. Never decreases while the log is open. Nil in
+    /// batch format 1, which lacks the field.
     public let appendedMs: UInt64?
-    /// Nil except in the files of a log with keys (``LogCipher``).
+    /// How the payload is encrypted. Set only in the segment files of an encrypted log (``LogCipher``).
     var encryption: BatchEncryption?
 
     public var last: LSN { first + (count - 1) }
-    /// The header's own size.
     public var headerBytes: Int { Self.headerBytes(ranges: gtidRanges.count, isTimed: appendedMs != nil) }
     /// The size of the whole batch, on disk and on the wire.
     public var batchBytes: Int { headerBytes + storedBytes }
@@ -38,7 +37,7 @@ public struct BatchHeader: Hashable, Sendable {
     static let checksumBytes = 4
     static let headerBytesMin = headerBytes(ranges: 0, isTimed: false)
     static let headerBytesMax = headerBytes(ranges: Batch.entriesMax, isTimed: true)
-    /// Enough to learn how long the header is.
+    /// The number of leading bytes needed to learn the header's length.
     static let prefixBytes = 12
 
     static func headerBytes(ranges: Int, isTimed: Bool) -> Int {
@@ -98,7 +97,7 @@ extension BatchHeader {
         case Self.version: try self.init(fieldsOf: buffer, at: start, headerBytes: headerBytes, isTimed: true)
         default:
             guard let encryption = BatchEncryption(rawValue: version) else { throw .newerVersion(version) }
-            // GTID ranges are longer than the time, so the length tells whether there is one.
+            // A GTID range is longer than the timestamp, so the header length reveals whether a timestamp is present.
             let ranges = Int(buffer.little(UInt32.self, at: start + 44) ?? 0)
             let isTimed = headerBytes == Self.headerBytes(ranges: ranges, isTimed: true)
             try self.init(fieldsOf: buffer, at: start, headerBytes: headerBytes, isTimed: isTimed)
@@ -151,7 +150,7 @@ extension BatchHeader {
         return GTIDRange(domain: domain, server: server, first: first, last: last)
     }
 
-    /// Whether the fields agree with each other.
+    /// Throws if the header's fields are out of range or inconsistent.
     private func validate() throws(BatchFault) {
         guard count >= 1, count <= Batch.entriesMax else { throw .nonsense("\(count) entries") }
         guard first > .zero, first <= .limit else { throw .nonsense("LSN \(first)") }

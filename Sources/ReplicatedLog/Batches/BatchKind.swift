@@ -1,4 +1,4 @@
-/// What a batch holds. Only transactions share a batch; every other entry stands alone in its own.
+/// The kind of entries in a batch. Only whole transactions share a batch; any other entry has its own.
 public enum BatchKind: UInt8, Sendable, CaseIterable {
     case noOp, membership, transactions, fragmentFirst, fragmentMiddle, fragmentLast
 

@@ -1,7 +1,6 @@
 import ClusterCore
 import NIOCore
 
-/// What an entry of the replicated log is.
 public enum EntryKind: UInt8, Sendable, CaseIterable {
     case noOp, membership, transaction, fragment
 }
@@ -15,9 +14,9 @@ public enum FragmentPart: UInt8, Sendable, CaseIterable {
 /// One entry of the replicated log.
 public struct Entry: Hashable, Sendable {
     public var kind: EntryKind
-    /// Of a fragment only.
+    /// Which part of its transaction a fragment is; nil for other entry kinds.
     public var part: FragmentPart?
-    /// Of a transaction and of each of its fragments.
+    /// The GTID of a transaction or fragment; nil for other entry kinds.
     public var gtid: GTID?
     public var source: SourcePosition?
     /// Raw binlog events (transaction, fragment), JSON (membership), nothing (no-op).

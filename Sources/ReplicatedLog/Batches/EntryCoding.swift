@@ -11,7 +11,7 @@ enum EntryCoding {
     static let sameFile: UInt8 = 2
     private static let fileBytesMax = Int(UInt8.max)
 
-    /// The exact payload size in bytes.
+    /// The exact size in bytes of the payload that encodes `entries`.
     static func size(of entries: [Entry]) throws(WALError) -> Int {
         var bytes = 0
         var file: String?
@@ -95,11 +95,11 @@ enum EntryCoding {
     }
 }
 
-/// What stands in front of an entry's body, field by field.
+/// The encoded fields that precede an entry's body in a batch payload.
 struct EntryPrefix {
     var flags: UInt8
     var offset: UInt64?
-    /// Length and bytes, when it is not that of the entry before.
+    /// The length-prefixed binlog file name; nil if it is absent or equals the previous entry's.
     var file: ByteBuffer?
     var bodyBytes: Int
 
@@ -124,7 +124,7 @@ struct EntryPrefix {
         bodyBytes = Int(length)
     }
 
-    /// With another offset, if it has one.
+    /// Writes the entry prefix with `offset` in place of its binlog offset.
     func write(to buffer: inout ByteBuffer, offset: UInt64?) {
         buffer.writeInteger(flags)
         if let offset { buffer.writeInteger(offset, endianness: .little) }
@@ -133,7 +133,7 @@ struct EntryPrefix {
     }
 }
 
-/// The GTIDs of a header's ranges, one by one.
+/// Iterates over the individual GTIDs in a batch header's ranges.
 private struct GTIDSequence {
     private let ranges: [GTIDRange]
     private var range = 0

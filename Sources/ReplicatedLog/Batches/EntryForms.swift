@@ -1,10 +1,11 @@
 import NIOCore
 
-/// The entries of a batch in the forms that compressing lines carry: as in ``EntryCoding`` but for two things. A source offset is
-/// the difference to the one before plus the body's length, and each body has a byte in front of it, 0 when it
-/// is as it was and 1 when it was changed.
+/// The encoding of a batch on compressed links. Entries differ from ``EntryCoding`` in two ways. A binlog offset is
+/// stored relative to the previous offset plus the body's length. Each body is preceded by a byte: 0 if it is
+/// unchanged, 1 if it is transformed.
 enum EntryForms {
-    /// - Parameter change: Appends the body's other form; false, and nothing appended, when it has none.
+    /// Appends the header of the uncompressed batch and then its entries to `bytes`.
+    /// - Parameter change: Appends a transformed body, or returns false and appends nothing to leave it unchanged.
     static func write(
         _ payload: ByteBuffer, count: Int, to bytes: inout ByteBuffer,
         change: (ByteBuffer, inout ByteBuffer) -> Bool
@@ -26,7 +27,11 @@ enum EntryForms {
         }
     }
 
-    /// - Parameter restore: Takes the other form of a body of the given length and appends the body; false when it can't.
+    /// Decodes one batch from the front of `input` and verifies its payload checksum.
+    /// - Parameter reserveBytesMax: The most memory to allocate in advance. Beyond it the buffer grows with the decoded
+    ///   data.
+    /// - Parameter restore: Reads a transformed body and appends the original of the given length. Returns false if the
+    ///   input is malformed.
     static func read(
         _ input: inout ByteBuffer, _ header: BatchHeader, to output: inout ByteBuffer,
         restore: (Int, inout ByteBuffer, inout ByteBuffer) -> Bool
@@ -52,7 +57,7 @@ enum EntryForms {
     }
 }
 
-/// Source offsets mostly grow by the length of the body.
+/// Delta-encodes binlog offsets, which usually grow by the length of the entry's body.
 private struct OffsetChain {
     private var last: UInt64 = 0
 

@@ -20,7 +20,7 @@ public struct GTIDRange: Hashable, Sendable {
         self.init(domain: gtid.domain, server: gtid.server, first: gtid.sequence, last: gtid.sequence)
     }
 
-    /// How many transactions; saturates at `Int.max`.
+    /// The number of transactions in the range; saturates at `Int.max`.
     public var count: Int {
         let distance = last - first
         return distance < UInt64(Int.max) ? Int(distance) + 1 : Int.max
@@ -32,7 +32,7 @@ public struct GTIDRange: Hashable, Sendable {
         gtid.domain == domain && gtid.server == server && (first...last).contains(gtid.sequence)
     }
 
-    /// Takes `gtid` in when it is the next one after `last`; false when it is not.
+    /// Extends the range if `gtid` directly follows its last GTID, and returns whether it did.
     mutating func extend(by gtid: GTID) -> Bool {
         guard gtid.domain == domain, gtid.server == server, last != .max, gtid.sequence == last + 1 else {
             return false

@@ -1,7 +1,7 @@
 import CLZ4
 import NIOCore
 
-/// LZ4 blocks by liblz4.
+/// LZ4 block compression, using liblz4.
 enum LZ4 {
     /// Appends the compressed bytes of `raw` to `output`; false, and nothing appended, when that would not be shorter.
     static func compress(_ raw: ByteBuffer, to output: inout ByteBuffer) -> Bool {
@@ -18,7 +18,7 @@ enum LZ4 {
         return written > 0
     }
 
-    /// - Parameter rawBytes: the exact size that must come out, bounded by the caller.
+    /// - Parameter rawBytes: The exact decompressed size. The caller must have checked it against a limit.
     static func decompress(_ stored: ByteBuffer, rawBytes: Int) throws(BatchFault) -> ByteBuffer {
         var raw = ByteBufferAllocator().buffer(capacity: rawBytes)
         var result = 0

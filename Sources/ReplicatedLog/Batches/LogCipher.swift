@@ -9,9 +9,8 @@ import Synchronization
 public final class LogCipher: Sendable {
     private let state = Mutex<(active: MasterKey?, known: [KeyID: MasterKey])>((nil, [:]))
 
-    /// - Parameters:
-    ///   - active: Encrypts new entries. With nil, they are not encrypted.
-    ///   - others: Only decrypt.
+    /// - Parameter active: The key that encrypts new entries; nil leaves them unencrypted.
+    /// - Parameter others: Keys used only for decryption.
     public init(active: MasterKey?, others: [MasterKey] = []) { update(active: active, others: others) }
 
     /// Changes the active key of an open log. Earlier keys continue to decrypt.
@@ -47,7 +46,7 @@ public final class LogCipher: Sendable {
 
 /// How a stored payload is encrypted. The raw value is the batch's format version.
 enum BatchEncryption: UInt8, Sendable {
-    /// Written by earlier releases.
+    /// Encrypted directly with the master key. Only earlier releases write this format.
     case masterKey = 3
     case segmentKey = 4
 
@@ -87,7 +86,7 @@ struct SegmentKey {
 }
 
 extension BatchKind {
-    /// No-ops and memberships hold nothing of the databases, and stay readable without a key.
+    /// Whether batches of this kind contain user data. No-ops and memberships do not, and are never encrypted.
     var holdsRows: Bool {
         switch self {
         case .noOp, .membership: false
@@ -120,7 +119,7 @@ extension Batch {
 }
 
 extension BatchHeader {
-    /// What a payload belongs to: nobody can exchange two of them unseen.
+    /// The batch's LSN and term, authenticated with its ciphertext so that swapped payloads are detected.
     fileprivate var place: [UInt8] {
         withUnsafeBytes(of: (first.rawValue.littleEndian, term.rawValue.littleEndian)) { Array($0) }
     }

@@ -1,27 +1,25 @@
 import ClusterCore
 import NIOCore
 
-/// How the bodies of a batch's entries are written shorter for the way to another member. One value sees the bodies of one
-/// batch, in order.
+/// Shortens entry bodies for transfer by removing what the receiver can recompute. One instance handles the bodies of
+/// one batch, in order.
 public protocol BodyTrimming {
     init()
-    /// Appends `body` in a shorter form to `output`; false, and nothing appended, when it has none.
+    /// Appends the trimmed form of `body` to `output`. Returns false and appends nothing if it cannot be trimmed.
     mutating func trim(_ body: ByteBuffer, to output: inout ByteBuffer) -> Bool
-    /// Takes what ``trim(_:to:)`` wrote for a body of `length` bytes from the front of `input` and appends the body to
-    /// `output`; false when it can't be one.
+    /// Reads a trimmed body from `input` and appends the original `length` bytes to `output`. Returns false if the
+    /// input is malformed.
     mutating func restore(_ length: Int, from input: inout ByteBuffer, to output: inout ByteBuffer) -> Bool
 }
 
-/// A batch as it goes over a line that compresses by itself: uncompressed, and without what the other side can compute.
+/// The wire format for one batch on a compressed link: uncompressed, and without what the receiver can recompute.
 ///
-/// A magic number (u32, little-endian), the header of the uncompressed batch with its checksums, then the entries as
-/// ``EntryForms`` says.
-///
-/// What comes out is checked against the header's checksum of the payload, so a body is either as it was or refused.
+/// Layout: a magic number (u32, little-endian), then the batch in ``EntryForms``. The decoded batch is verified against
+/// the payload checksum in its header.
 public enum TrimmedBatch {
     static let magic: UInt32 = 0x3154_5357  // "WST1"
 
-    /// Whether these bytes begin as a trimmed batch does; a batch as it lies in the log begins otherwise.
+    /// Whether `bytes` starts with the magic number of a trimmed batch.
     public static func isOne(_ bytes: ByteBuffer) -> Bool {
         bytes.little(UInt32.self, at: bytes.readerIndex) == magic
     }
@@ -41,8 +39,7 @@ public enum TrimmedBatch {
         } catch { throw .invalidBatch(error) }
     }
 
-    /// - Parameter bytesMax: how large the batch may be as a whole.
-    /// - Returns: the batch, uncompressed.
+    /// Decodes a trimmed batch into an uncompressed batch of at most `bytesMax` bytes.
     public static func read<Trimming: BodyTrimming>(
         _ bytes: ByteBuffer, bytesMax: Int, _: Trimming.Type
     ) throws(WALError) -> Batch {

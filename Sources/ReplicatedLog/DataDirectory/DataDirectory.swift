@@ -8,25 +8,25 @@
 
 /// The agent's data directory, locked for this process as long as the value lives.
 ///
-/// The lock is `flock` on `<path>/lock`: it goes with the process whatever ends it, and is not inherited by
-/// programs that the agent starts. The file's contents, the holder's process id, are for people.
+/// The lock is `flock` on `<path>/lock`. It is released however the process exits, and child processes do not inherit
+/// it. The process id in the file is informational.
 public final class DataDirectory: Sendable {
     public let path: String
-    /// Segments of the write-ahead log.
+    /// The directory of the write-ahead log's segments.
     public var wal: String { path + "/wal" }
-    /// The state store.
+    /// The directory of the agent's state store.
     public var state: String { path + "/state" }
     public var data: String { path + "/data" }
-    /// Sockets and pid files.
+    /// The directory for sockets and pid files.
     public var run: String { path + "/run" }
-    /// Transactions that a database had and the cluster had not.
+    /// The directory for exported orphans: transactions found in a database but missing from the committed log.
     public var orphans: String { path + "/orphans" }
 
     private let lock: Int32
 
     private static let ownFolders = ["wal", "state", "data", "run", "orphans"]
-    /// What else may lie in a data directory before the agent first opens it: the managed server's data,
-    /// certificates, scratch servers, and what a mount point has.
+    /// Names that may exist in a data directory before its first use: the managed server's data, certificates, scratch
+    /// servers, and a mount point's `lost+found`.
     private static let knownNames: Set<String> = ["mariadb", "tls", "check", "lost+found"]
     private static let lockName = "lock"
 
@@ -66,9 +66,8 @@ public final class DataDirectory: Sendable {
         try checkOurs(path)
     }
 
-    /// Renames the log's directory, whose log is closed, to the first free `wal.aside-N`, and makes an empty one:
-    /// the node is to be provisioned anew, and the damaged log stays for people to look at. Returns the new name's
-    /// path.
+    /// Renames the log directory to the first free `wal.aside-N`, creates an empty one, and returns the renamed path.
+    /// This keeps a damaged log for inspection while the node is provisioned again. The log must be closed.
     public func setLogAside() throws(DataDirectoryError) -> String {
         let aside: String
         do throws(DiskError) {
@@ -114,7 +113,7 @@ public final class DataDirectory: Sendable {
         guard unknown.isEmpty else { throw .notOurs(path: path, found: Array(unknown.prefix(3))) }
     }
 
-    /// Returns the locked descriptor.
+    /// Locks the file at `path`, writes this process's id to it, and returns its descriptor.
     private static func takeLock(_ path: String) throws(DataDirectoryError) -> Int32 {
         let descriptor = openForLock(path)
         guard descriptor >= 0 else { throw .last("open", path) }
@@ -143,10 +142,10 @@ private func openForLock(_ path: String) -> Int32 { open(path, O_RDWR | O_CREAT 
 
 /// Why a data directory cannot be used.
 public enum DataDirectoryError: Error, Hashable, Sendable, CustomStringConvertible {
-    /// Another process holds the lock; its id, if the file tells.
+    /// Another process holds the directory's lock. `holder` is its process id, if the lock file has one.
     case locked(path: String, holder: Int32?)
     case notADirectory(path: String)
-    /// Something else lies there; some of its names.
+    /// The directory contains unrelated files. `found` lists some of them.
     case notOurs(path: String, found: [String])
     case io(operation: String, path: String, errno: Int32)
 

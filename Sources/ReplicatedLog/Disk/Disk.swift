@@ -1,10 +1,8 @@
 import NIOCore
 
-/// What the log asks of a file system. `PosixDisk` is the real one; tests put one in its place that fails and loses
-/// power.
+/// The file system operations that the log uses. Tests replace ``PosixDisk`` with a disk that fails and loses power.
 ///
-/// Assumed of a disk: what `sync` returned for is kept through a loss of power; what it did not return for may be there
-/// wholly, partly, or not at all.
+/// Synced data must survive a power loss. Unsynced data may survive completely, partly or not at all.
 package protocol Disk: Sendable {
     /// The names in a directory, in no order.
     func list(_ directory: String) throws(DiskError) -> [String]
@@ -15,19 +13,19 @@ package protocol Disk: Sendable {
     func syncDirectory(_ path: String) throws(DiskError)
 }
 
-/// An open file. It is closed when the last reference goes.
+/// An open file, closed when the last reference is released.
 package protocol DiskFile: AnyObject, Sendable {
     func size() throws(DiskError) -> UInt64
-    /// Fills `target` from `offset` on; returns how many bytes there were, less than asked for only at the end.
+    /// Reads into `target` from `offset` and returns the byte count, which is short only at the end of the file.
     func read(into target: UnsafeMutableRawBufferPointer, at offset: UInt64) throws(DiskError) -> Int
-    /// Writes all buffers one after the other.
+    /// Writes all buffers consecutively, starting at `offset`.
     func write(_ buffers: [ByteBuffer], at offset: UInt64) throws(DiskError)
     func truncate(to bytes: UInt64) throws(DiskError)
-    /// Reserves space up to `bytes`, read as zeros; the file becomes at least so long.
+    /// Preallocates the file to at least `bytes`. The new space reads as zeros.
     func reserve(_ bytes: UInt64) throws(DiskError)
-    /// Makes the contents durable, and the length as far as they need it.
+    /// Makes the file's contents durable, like `fdatasync`.
     func syncData() throws(DiskError)
-    /// Makes contents and length durable.
+    /// Makes the file's contents and metadata durable, like `fsync`.
     func syncAll() throws(DiskError)
 }
 
@@ -44,7 +42,7 @@ package struct DiskError: Error, Hashable, Sendable {
 }
 
 extension DiskFile {
-    /// Up to `length` bytes from `offset` on.
+    /// Reads up to `length` bytes at `offset`.
     func read(at offset: UInt64, length: Int) throws(DiskError) -> ByteBuffer {
         var buffer = ByteBufferAllocator().buffer(capacity: length)
         var failure: DiskError?

@@ -50,7 +50,7 @@ package struct PosixDisk: Disk {
     }
 }
 
-/// The descriptor is never changed after `init`, and every call on it may come from any thread.
+/// An open file descriptor. It never changes after `init`, so any thread may use it.
 private final class PosixFile: DiskFile {
     private let descriptor: Int32
     private let path: String
@@ -93,9 +93,9 @@ private final class PosixFile: DiskFile {
         }
     }
 
-    /// One `pwritev`, and more of them for what a short write left over.
+    /// Writes the buffers with `pwritev`, repeating after short writes, and returns the byte count.
     private func writeSome(_ buffers: ArraySlice<ByteBuffer>, at offset: UInt64) throws(DiskError) -> UInt64 {
-        // The pointers stay good while `buffers` holds the storages, which nobody changes.
+        // The iovec pointers stay valid because `buffers` retains their storage and is not mutated.
         var vectors = buffers.map { buffer in
             buffer.withUnsafeReadableBytesWithStorageManagement { bytes, _ in
                 iovec(iov_base: UnsafeMutableRawPointer(mutating: bytes.baseAddress), iov_len: bytes.count)
@@ -132,7 +132,7 @@ private final class PosixFile: DiskFile {
         #if canImport(Darwin)
             if try size() < bytes { try truncate(to: bytes) }
         #else
-            // Unlike the others it returns its error.
+            // `posix_fallocate` returns its error instead of setting errno.
             var result: Int32
             repeat { result = posix_fallocate(descriptor, 0, off_t(bytes)) } while result == EINTR
             if result == EOPNOTSUPP || result == EINVAL {

@@ -8,22 +8,22 @@ public struct LogInspector {
     private let store: SegmentStore
     private static let windowBytes = 1 << 20
 
-    /// One segment file and what was found in it.
+    /// The result of inspecting one segment file.
     public struct Segment: Sendable {
         public var path: String
         public var first: LSN
         public var fileBytes: UInt64
         public var batches = 0
         public var entries = 0
-        /// The last entry found; nil when there is none.
+        /// The LSN of the segment's last readable entry; nil if it has none.
         public var last: LSN?
-        /// Bytes of batches.
+        /// The file offset at which the segment's last valid batch ends.
         public var usedBytes: UInt64 = 0
-        /// Why reading ended before the file's reserved space; nil when it ended where it should.
+        /// Describes the corruption that stopped the scan; nil if the segment is intact.
         public var damage: String?
     }
 
-    /// - Parameter cipher: with the keys of an encrypted log.
+    /// - Parameter cipher: The keys to read an encrypted log with.
     public init(directory: String, cipher: LogCipher? = nil) {
         var options = Log.Options()
         options.cipher = cipher
@@ -40,7 +40,7 @@ public struct LogInspector {
         return segments
     }
 
-    /// The segments that are read to their end. Those of earlier releases may need several keys.
+    /// Which segments a key usage scan reads completely. A segment written by an earlier release may use several keys.
     public enum Depth { case firstTransactions, newestSegment, allSegments }
 
     /// How many segments need each master key. Nil stands for transactions that are not encrypted.

@@ -1,11 +1,11 @@
 import ClusterCore
 
 extension Log {
-    /// The LSN from which a reader must read that skips what `position` covers: that of the first transaction not
-    /// covered, of its first fragment if it has several; after the last entry when everything is covered. It may be
-    /// earlier when an abandoned fragmented transaction lies there.
+    /// The LSN at which a replica at GTID `position` must start reading: the first transaction that it lacks (the first
+    /// fragment, if fragmented), or the end of the log. An abandoned fragmented transaction can make the result
+    /// earlier.
     ///
-    /// Throws ``WALError/positionPurged(position:purged:)`` when the log no longer reaches back so far.
+    /// Throws ``WALError/positionPurged(position:purged:)`` if the needed entries were purged.
     public func start(for position: GTIDPosition) throws(WALError) -> LSN {
         try stable { () throws(WALError) in
             let (view, base, purged, end) = try monitor.withLock { state throws(WALError) in
@@ -27,16 +27,14 @@ extension Log {
         }
     }
 
-    /// Whether exactly this transaction is in the log, whole, or lies at or before what the log held before its
-    /// first entry for that domain and server. Of each server's own sequence numbers it is assumed that they never
-    /// go back.
+    /// Whether the log holds the complete transaction `gtid`, or its purged prefix covers it for the same domain and
+    /// server. Assumes that a server's sequence numbers never decrease.
     public func contains(_ gtid: GTID) throws(WALError) -> Bool {
         if monitor.withLock({ $0.baseHistory.frontier.reaches(gtid) }) { return true }
         return try locate(gtid) != nil
     }
 
-    /// Where exactly this transaction lies, of a fragmented one the last fragment; nil when it is not in the log
-    /// whole, or no longer.
+    /// The LSN of the transaction `gtid`, or of its last fragment; nil if it is absent, incomplete or purged.
     public func locate(_ gtid: GTID) throws(WALError) -> LSN? {
         try stable { () throws(WALError) in
             let view: LogScan.View? = monitor.withLock { state in
@@ -51,9 +49,8 @@ extension Log {
         }
     }
 
-    /// The GTID state after everything up to and with the entry at `lsn`; of a fragmented transaction its last
-    /// fragment counts.
-    /// - Parameter lsn: an entry of the log, or the one before its first.
+    /// The GTID state up to and including `lsn`. A fragmented transaction counts from its last fragment.
+    /// - Parameter lsn: An entry of the log, or the one before its first.
     public func state(through lsn: LSN) throws(WALError) -> GTIDState {
         try stable { () throws(WALError) in
             try monitor.withLock { state throws(WALError) in
@@ -64,8 +61,8 @@ extension Log {
         }
     }
 
-    /// The last entry, at `lsn` or before it, after which no large transaction is under way. A copy of the data that is taken now may lack
-    /// one that is, so a log that continues a copy must have it from its first fragment on.
+    /// The last LSN at or before `lsn` that is not inside a fragmented transaction. A database copy may lack an
+    /// unfinished transaction, so the log that continues the copy must include its first fragment.
     public func start(ofCopyAt lsn: LSN) throws(WALError) -> LSN {
         try stable { () throws(WALError) in
             try monitor.withLock { state throws(WALError) in
@@ -89,7 +86,8 @@ extension LogState {
 }
 
 extension LogScan {
-    /// The first transaction not covered, and where it begins; at or before `base` when its beginning is gone.
+    /// The GTID and first LSN of the first transaction after `position`. The LSN is at most `base` if the transaction's
+    /// first fragment was purged.
     fileprivate func firstUncovered(
         by position: GTIDPosition, in view: View, base: LSN
     ) throws(WALError) -> (gtid: GTID, lsn: LSN)? {
@@ -124,7 +122,7 @@ extension LogScan {
         let start = point.map { view.segment.start(at: $0) } ?? view.segment.beginning
         let found: LSN?? = try walk(view, from: start) { header, history in
             if let lsn = history.completion(of: gtid, by: header) { return .some(lsn) }
-            // A gap: its server went past it without it.
+            // If the server's sequence numbers have passed `gtid`, it falls into a gap and the search ends.
             return history.frontier.reaches(gtid) ? .some(nil) : nil
         }
         return found ?? nil

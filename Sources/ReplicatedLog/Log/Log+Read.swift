@@ -2,21 +2,21 @@ import ClusterCore
 import NIOCore
 
 extension Log {
-    /// Recent batches, from the one that holds `from` on, out of memory: never blocks on the disk.
+    /// Returns cached batches, starting with the one that contains `from`. Never blocks on the disk.
     ///
-    /// At least one batch, more while all together have at most `bytesMax` bytes. Empty when `from` is right after
-    /// the last entry; nil when `from` is not in memory, and ``read(from:bytesMax:)`` is called for.
+    /// Returns at least one batch, and more up to `bytesMax` in total. Empty at the end of the log; nil on a cache
+    /// miss, when the caller must use ``read(from:bytesMax:)``.
     public func cached(from: LSN, bytesMax: Int) -> [Batch]? {
         monitor.withLock { state in
             from == state.last.next ? [] : state.recent.from(from, bytesMax: bytesMax)
         }
     }
 
-    /// Batches from the one that holds `from` on, from memory or from disk. Blocks; any thread may call it, even
-    /// several.
+    /// Reads verified batches from the cache or the disk, starting with the one that contains `from`. Blocking and
+    /// thread-safe.
     ///
-    /// At least one batch, more while all together have at most `bytesMax` bytes; fewer at the end of a segment.
-    /// Empty when `from` is right after the last entry. Every batch is verified.
+    /// Returns at least one batch, and more up to `bytesMax` in total or the end of the segment. Empty at the end of
+    /// the log.
     public func read(from: LSN, bytesMax: Int) throws(WALError) -> [Batch] {
         try stable { () throws(WALError) in
             enum Source {
@@ -74,8 +74,8 @@ extension Log {
 
     private static let readWindowBytes = (64 << 10)...(1 << 20)
 
-    /// Headers alone, from the batch that holds `from` on: at least one, at most `limit`, fewer at the end of a
-    /// segment; empty when `from` is right after the last entry. Payloads are neither read nor verified.
+    /// Reads up to `limit` batch headers from one segment, starting with the batch that contains `from`. Empty only at
+    /// the end of the log. Payloads are neither read nor verified.
     public func headers(from: LSN, limit: Int) throws(WALError) -> [BatchHeader] {
         try stable { () throws(WALError) in
             let view: LogScan.View? = try monitor.withLock { state throws(WALError) in
@@ -94,7 +94,7 @@ extension Log {
         }
     }
 
-    /// Runs `body` again when entries went meanwhile, at either end, so that it has not seen half of each.
+    /// Runs `body`, and retries if the log was truncated or purged meanwhile, so that the result is consistent.
     func stable<Result>(_ body: () throws(WALError) -> Result) throws(WALError) -> Result {
         while true {
             let layout = monitor.withLock { $0.layout }

@@ -5,17 +5,17 @@ extension Log {
     public struct SegmentSummary: Hashable, Sendable {
         public let path: String
         public let first: LSN
-        /// Before `first` when the segment is empty.
+        /// The segment's last LSN; less than `first` if the segment is empty.
         public let last: LSN
         /// The length of the file, reserved space included.
         public let fileBytes: UInt64
-        /// Seconds since 1970.
+        /// When the segment was created, in seconds since 1970.
         public let created: UInt64
-        /// When it was full; nil for the one that takes new batches.
+        /// When the segment was sealed, in seconds since 1970; nil for the active segment.
         public let sealed: UInt64?
     }
 
-    /// What ``purge(through:olderThan:)`` removed.
+    /// How many segments and bytes a purge removed.
     public struct Purged: Hashable, Sendable {
         public var segments = 0
         public var bytes: UInt64 = 0
@@ -38,7 +38,7 @@ extension Log {
         }
     }
 
-    /// What the log's files take, reserved space included, in bytes.
+    /// The total size of the segment files, including preallocated space.
     public var sizeBytes: UInt64 { monitor.withLock { $0.segments.reduce(0) { $0 + $1.fileBytes } } }
 
     /// About how many bytes of batches lie after `lsn`: exact for recent ones, else to within `indexIntervalBytes`.
@@ -56,12 +56,11 @@ extension Log {
         }
     }
 
-    /// Removes whole segments from the beginning: those of which every entry is at or before `through` and that
-    /// were full before `olderThan`. Never the newest one, and none whose end is in the middle of a fragmented
-    /// transaction. Blocks; not for the loop.
+    /// Removes the oldest segments that end at or before `through` and were sealed before `olderThan`. Never removes
+    /// the active segment or splits a fragmented transaction. Blocks, so do not call it on the event loop.
     ///
-    /// An error leaves the log as if they were gone; their files are looked at again when it is next opened.
-    /// - Parameter olderThan: seconds since 1970.
+    /// After an error the segments count as removed. The next open finds their files again.
+    /// - Parameter olderThan: Seconds since 1970.
     public func purge(through: LSN, olderThan: UInt64) throws(WALError) -> Purged {
         let removed = monitor.withLock { $0.purge(through: through, olderThan: olderThan) }
         do throws(DiskError) {
@@ -74,7 +73,7 @@ extension Log {
 }
 
 extension LogState {
-    /// Returns the segments that are no more, oldest first.
+    /// Drops purgeable segments from the in-memory state and returns them, oldest first.
     fileprivate mutating func purge(through: LSN, olderThan: UInt64) -> [Segment] {
         var count = 0
         for index in segments.indices.dropLast() {

@@ -3,12 +3,12 @@ import Logging
 import NIOCore
 import Synchronization
 
-/// Tells that entries are durable, or that the log has failed and takes nothing more.
+/// Reports that log entries have been synced to disk, or that the log has failed permanently.
 public struct DurableNotice: Sendable {
     /// Everything up to this LSN is on disk.
     public let result: Result<LSN, WALError>
-    /// ``Log/generation`` when the entries were appended: a notice of another generation speaks of entries that
-    /// were cut since.
+    /// ``Log/generation`` when the entries were appended. A notice with an older generation may refer to truncated
+    /// entries.
     public let generation: UInt64
 
     package init(result: Result<LSN, WALError>, generation: UInt64) {
@@ -17,14 +17,13 @@ public struct DurableNotice: Sendable {
     }
 }
 
-/// The replicated log of one node, on disk.
+/// The write-ahead log that stores one node's Raft entries.
 ///
-/// Appending is asynchronous: ``append(_:)`` returns at once, one thread writes whatever has come meanwhile, syncs
-/// once, and calls `onDurable`. A write or sync that fails is final. Reading is synchronous and thread-safe, and
-/// sees appended entries at once.
+/// Appending is asynchronous: a writer thread writes all queued batches, syncs once and calls `onDurable`. A failed
+/// write or sync is permanent. Reading is synchronous and thread-safe, and sees appended entries immediately.
 ///
-/// One caller at a time appends and truncates (the agent's loop). Without ``close()`` what was appended last may
-/// not be written. ``ReplicatedLog`` is that caller.
+/// Only one caller at a time, ``ReplicatedLog``, may append and truncate. The last batches may be lost without
+/// ``close()``.
 public final class Log: Sendable {
     let monitor: Monitor<LogState>
     let store: SegmentStore
@@ -50,7 +49,12 @@ public final class Log: Sendable {
             onDurable: onDurable)
     }
 
-    /// - Parameter writesItself: false: the log has no thread, and the caller writes by ``writeHere(bytesMax:)``.
+    /// Opens or creates the log in `directory`, which must exist and be used by this process only.
+    /// - Parameter committed: An LSN known to be committed and durable locally. Entries up to it must exist and are
+    ///   never truncated.
+    /// - Parameter writesItself: If false, there is no writer thread and the caller must use ``writeHere(bytesMax:)``.
+    /// - Parameter onDurable: Called on the writer thread after each sync. It must not truncate, reset or close the
+    ///   log.
     package static func open(
         directory: String, options: Options, committed: LSN, logger: Logger, disk: any Disk,
         writesItself: Bool = true, onDurable: @escaping @Sendable (DurableNotice) -> Void
@@ -83,63 +87,63 @@ public final class Log: Sendable {
         self.thread = Mutex(thread)
     }
 
-    /// Calls `body` after each sync, in the place of the `onDurable` with which the log was opened.
+    /// Replaces the `onDurable` callback, which runs after each sync.
     public func notify(_ body: @escaping @Sendable (DurableNotice) -> Void) {
         writer.receiver.withLock { $0.tell = body }
     }
 
     deinit {
-        // The thread ends by itself if nobody closed the log.
+        // Stop the writer thread in case the log was never closed.
         monitor.withLock { $0.isClosing = true }
         monitor.wakeAll()
     }
 
-    /// The first entry kept; after ``last`` when there is none.
+    /// The LSN of the oldest retained entry; greater than ``last`` if the log is empty.
     public var first: LSN { monitor.withLock { $0.base.next } }
-    /// The last entry appended.
+    /// The LSN of the last appended entry, durable or not.
     public var last: LSN { monitor.withLock { $0.last } }
     public var lastTerm: Term { monitor.withLock { $0.lastTerm } }
-    /// The last entry that is on disk.
+    /// The LSN of the last entry that is synced to disk.
     public var durable: LSN { monitor.withLock { $0.durable } }
-    /// Grows with each truncation and reset.
+    /// A counter that each truncation and reset of the log increments.
     public var generation: UInt64 { monitor.withLock { $0.generation } }
-    /// What is appended and not yet on disk: hold new batches back while it is large.
+    /// Bytes appended but not yet synced. Callers should apply backpressure while this is large.
     public var queuedBytes: Int { monitor.withLock { $0.queuedBytes } }
 
-    /// Throws what ``append(_:wakes:)`` would, were the batch too much for now.
+    /// Throws if appending `batch` would exceed the write queue or another limit.
     func checkRoom(for batch: Batch) throws(WALError) {
         try monitor.withLock { state throws(WALError) in try state.checkRoom(for: batch, options: store.options) }
     }
-    /// Nil if the log was opened without keys.
+    /// The log's encryption keys; nil if it was opened without any.
     public var cipher: LogCipher? { store.options.cipher }
     public var statistics: Statistics { monitor.withLock { $0.statistics } }
-    /// Why the log takes nothing more; nil while it works.
+    /// The write error that stopped the log; nil while it is healthy.
     public var failure: WALError? { monitor.withLock { $0.failure } }
 
-    /// Queues a batch that begins right after the last entry, with no earlier term. Returns at once; the entries
-    /// can be read at once, and are durable when a notice says so.
+    /// Queues a batch for writing. It must directly follow the last entry, with the same or a later term. Its entries
+    /// are readable immediately, and durable once a ``DurableNotice`` covers them.
     ///
-    /// - Parameter wakes: false when the caller has something to do first and calls ``wake()`` then.
+    /// - Parameter wakes: If false, the caller must call ``wake()`` to start the write.
     public func append(_ batch: Batch, wakes: Bool = true) throws(WALError) {
         try monitor.withLock { state throws(WALError) in try state.append(batch, options: store.options) }
         if wakes { monitor.wakeAll() }
     }
 
-    /// Lets the writer see what was appended with `wakes: false`.
+    /// Wakes the writer thread for batches that were appended with `wakes: false`.
     public func wake() { monitor.wakeAll() }
 
-    /// Writes and syncs what was appended with `wakes: false` on the calling thread, as a simulation must. If the log's own
-    /// thread is at work, or more than `bytesMax` waits, that thread does it.
+    /// Writes and syncs queued batches on the calling thread, as simulations require. Leaves them to the writer thread
+    /// if that is busy or more than `bytesMax` is queued.
     ///
-    /// - Returns: the notice, which `onDurable` does not get then; nil when the log's thread does it.
+    /// - Returns: The notice, instead of passing it to `onDurable`; nil if nothing was written.
     public func writeHere(bytesMax: Int) -> DurableNotice? {
         let notice = writer.writeHere(bytesMax: bytesMax)
         if notice == nil { wake() }
         return notice
     }
 
-    /// Queues consecutive batches, which go to disk together as far as `groupBytesMax` allows. All of them or, with
-    /// an error, those before the one that it speaks of.
+    /// Queues consecutive batches to be synced together, up to `groupBytesMax`. If one is rejected, those before it
+    /// stay queued.
     public func append(contentsOf batches: [Batch]) throws(WALError) {
         defer { monitor.wakeAll() }
         try monitor.withLock { state throws(WALError) in
@@ -147,15 +151,15 @@ public final class Log: Sendable {
         }
     }
 
-    /// Cuts everything after `after`, which is the end of a batch or the entry before the first one. Comes after
-    /// all earlier appends. Durable on return; ``generation`` has grown.
+    /// Removes all entries after `after`, which must be a batch boundary. Ordered after all earlier appends, and
+    /// durable on return. Increments ``generation``.
     public func truncate(after: LSN) throws(WALError) { try perform(.truncate(after: after)) }
 
-    /// Removes every entry and begins anew after `baseline`. Durable on return; ``generation`` has grown. After a crash in the
-    /// middle the log is empty or shorter, and is to be reset again (``LogMetadata/installing``).
+    /// Removes all entries and restarts the log after `baseline`. Durable on return; increments ``generation``. A crash
+    /// leaves the log empty or shortened, and the reset must be repeated (``LogMetadata/installing``).
     func reset(to baseline: Baseline) throws(WALError) { try perform(.reset(baseline)) }
 
-    /// The time for a batch that this node adds as the leader: not before that of the last one, whatever the clock says.
+    /// The timestamp for the leader's next batch: the current time, but never earlier than the last batch's.
     func nextAppendedMs() -> UInt64 {
         let now = store.options.nowMs()
         return monitor.withLock { max(now, $0.lastAppendedMs) }
@@ -184,7 +188,7 @@ public final class Log: Sendable {
         try outcome.get()
     }
 
-    /// Writes and syncs what was appended, and ends the log's thread. Reading still works.
+    /// Syncs queued batches and stops the writer thread. The log remains readable.
     public func close() {
         monitor.withLock { $0.isClosing = true }
         monitor.wakeAll()

@@ -9,26 +9,27 @@
 extension Log {
     /// How the log uses disk and memory.
     public struct Options: Sendable {
-        /// A segment is full when the next batch would go beyond; only a batch that is larger by itself exceeds it.
+        /// The size at which the log rolls to a new segment. Only a single larger batch can exceed it.
         public var segmentBytesMax = 64 << 20
-        /// Off, nothing outlives a loss of power; for tests and measurements.
+        /// Whether writes are synced. Disable only in tests and benchmarks: nothing then survives a power loss.
         public var fsync = true
-        /// Reserve a segment's whole space when it is created, so that the disk is full then and not in the middle.
+        /// Whether to preallocate each segment, so that a full disk is detected at its creation and not during a
+        /// commit.
         public var reservesSpace = true
-        /// Zeros written ahead of the batches when a sync extends the written part of the file anyhow: the syncs
-        /// that follow, up to there, need no journal commit of the file system.
+        /// How many zeros to write ahead of the batches whenever a write extends the used part of a segment. Syncs
+        /// within that region then need no file system journal commit.
         public var zeroAheadBytes = 256 << 10
         /// How much memory recently appended batches may use beyond those that are not durable yet.
         public var cacheBytesMax = 16 << 20
         /// How many bytes may wait for the disk before ``Log/append(_:)`` refuses.
         public var queueBytesMax = 64 << 20
-        /// How many bytes one sync covers at most, so that notices come in time under load.
+        /// The most bytes that one group commit syncs, which bounds latency under load.
         public var groupBytesMax = 16 << 20
-        /// The distance of two points of the index in memory.
+        /// The distance in bytes between points of a segment's sparse index.
         public var indexIntervalBytes = 256 << 10
         /// How many segments are kept open for reading.
         public var openFilesMax = 16
-        /// Encrypts the transactions in the log's files; nil: they lie there as they are.
+        /// Encrypts the transactions in segment files; nil stores them unencrypted.
         public var cipher: LogCipher?
         /// The clock, in milliseconds since 1970.
         public var nowMs: @Sendable () -> UInt64 = {

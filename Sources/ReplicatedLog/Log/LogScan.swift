@@ -1,24 +1,24 @@
 import ClusterCore
 import NIOCore
 
-/// Looks things up in the log by reading headers from the nearest point of the index on: some 256 KiB at most.
+/// Searches the log by reading batch headers from the nearest sparse index point, about 256 KiB at most.
 struct LogScan: Sendable {
     let monitor: Monitor<LogState>
     let store: SegmentStore
     let files: OpenSegments
 
-    /// Enough for a few dozen headers of small batches.
+    /// The read buffer size for header scans: enough for a few dozen small batches.
     private static let windowBytes = 32 << 10
 
-    /// A segment as it was at one moment, and the batches after it that are not on disk yet, if it was the newest.
+    /// A snapshot of a segment. For the active segment, `tail` has the headers of batches not yet on disk.
     struct View {
         let segment: Segment
         let layout: UInt64
         let tail: [BatchHeader]
     }
 
-    /// Calls `visit` with the headers from `start` on, first of the segment, then of the tail, until it returns
-    /// something.
+    /// Calls `visit` for each batch header from `start`, including unwritten batches, until it returns a non-nil
+    /// result.
     func walk<Result>(
         _ view: View, from start: ScanStart, _ visit: (BatchHeader, History) throws(WALError) -> Result?
     ) throws(WALError) -> Result? {
@@ -36,7 +36,7 @@ struct LogScan: Sendable {
         return nil
     }
 
-    /// The history after the entry at `lsn`, which the caller has checked to be in the log or its base.
+    /// The GTID history up to and including `lsn`, which must be in the log or be its base.
     func history(through lsn: LSN) throws(WALError) -> History {
         enum Answer {
             case known(History)
@@ -67,7 +67,7 @@ struct LogScan: Sendable {
         }
     }
 
-    /// Where the batch after the entry at `lsn` begins, or would begin.
+    /// The file offset at which the batch after `lsn` begins, or would begin.
     func offset(after lsn: LSN, in segment: Segment, layout: UInt64) throws(WALError) -> UInt64 {
         var scanner = try scanner(of: segment, layout: layout, from: segment.start(for: lsn.next).offset)
         while let header = try peek(&scanner, segment), header.first <= lsn {
@@ -101,7 +101,8 @@ struct LogScan: Sendable {
 }
 
 extension BatchScanner.Fault {
-    /// - Parameter lsn: the entry that should lie at `offset`, when it is known better than to the segment.
+    /// Converts a scan failure into an error that names the segment, offset and LSN.
+    /// - Parameter lsn: The entry expected at `offset`. Defaults to the nearest indexed one.
     func reading(_ segment: Segment, at offset: UInt64, lsn: LSN? = nil) -> WALError {
         switch self {
         case .disk(let error): WALError(error)
@@ -114,7 +115,7 @@ extension BatchScanner.Fault {
 }
 
 extension Segment {
-    /// The last indexed place at or before `offset`.
+    /// The segment's last index point at or before the file offset `offset`.
     func start(before offset: UInt64) -> ScanStart {
         guard let point = index.lastPoint(where: { index.points[$0].offset <= offset }) else { return beginning }
         return start(at: point)

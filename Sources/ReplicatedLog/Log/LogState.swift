@@ -1,30 +1,30 @@
 import ClusterCore
 import NIOCore
 
-/// Everything that the log's threads share, behind the log's monitor.
+/// The state shared by the log's readers and writer, protected by the log's monitor.
 struct LogState: Sendable {
-    /// Never empty; the last one takes new batches.
+    /// All segments, oldest first. Never empty; the last is the active segment.
     var segments: [Segment]
-    /// Of all entries, oldest first; the first run may begin before the log's first entry.
+    /// Where each term begins, oldest first. The first run may begin before the oldest retained entry.
     var termRuns: [TermRun]
 
-    /// The last entry appended, and the history up to it.
+    /// The last appended LSN, and the GTID history up to it.
     var last: LSN
     var appended: History
-    /// When it was appended by its leader, as far as known.
+    /// The leader's timestamp of the last appended batch, if known.
     var lastAppendedMs: UInt64
-    /// The last entry handed to the writer.
+    /// The last LSN that the writer has taken from the queue.
     var taken: LSN
-    /// The last entry that is durable, and the history up to it. Segments hold what is durable and nothing else.
+    /// The last synced LSN, and the GTID history up to it. `segments` describes only synced batches.
     var durable: LSN
     var written: History
     var recent = RecentBatches()
-    /// What is appended and not yet durable.
+    /// Bytes appended but not yet synced.
     var queuedBytes = 0
 
-    /// Grows when entries are cut, so that a notice from before can be told apart.
+    /// Incremented by each truncation, so that stale durability notices can be recognised.
     var generation: UInt64 = 0
-    /// Grows whenever entries go, at either end: a reader that was at work meanwhile looks again.
+    /// Incremented by each truncation or purge, so that concurrent readers know to retry.
     var layout: UInt64 = 0
 
     var statistics = Log.Statistics()
@@ -32,7 +32,7 @@ struct LogState: Sendable {
     var outcome: Result<Void, WALError>?
     var failure: WALError?
     var isClosing = false
-    /// Somebody is at the segment files: the log's thread, or a caller in its place.
+    /// Whether the writer thread or an inline writer is modifying the segment files.
     var isWriting = false
 
     init(segments: [Segment], history: History) {
@@ -47,7 +47,7 @@ struct LogState: Sendable {
         termRuns = segments.flatMap(\.termRuns)
     }
 
-    /// The entry before the first one kept, and its term.
+    /// The LSN before the oldest retained entry.
     var base: LSN { segments[0].first.previous }
     var baseTerm: Term { segments[0].header.previousTerm }
     var baseHistory: History { segments[0].header.history }
@@ -55,7 +55,7 @@ struct LogState: Sendable {
     var hasUnwritten: Bool { taken < last }
     var mayWrite: Bool { hasUnwritten && failure == nil }
 
-    /// Nil for entries that are not here; the base's term is known.
+    /// The term of the entry at `lsn`, which may be the log's base; nil outside the log.
     func term(at lsn: LSN) -> Term? {
         guard lsn >= base, lsn <= last else { return nil }
         let index = partitionPoint(termRuns.count) { termRuns[$0].first <= lsn }
@@ -97,7 +97,7 @@ struct LogState: Sendable {
         try checkPairs(of: batch)
     }
 
-    /// A segment's header must be able to hold the history before it.
+    /// Throws if `batch` would add more (domain, server) pairs than a segment header can hold.
     private func checkPairs(of batch: Batch) throws(WALError) {
         guard appended.frontier.marks.count + batch.gtidRanges.count > GTIDFrontier.marksMax else { return }
         var history = appended
@@ -108,9 +108,9 @@ struct LogState: Sendable {
         }
     }
 
-    /// Takes in that `batches` are on disk, in the newest segment.
+    /// Records that `batches` have been synced to the active segment.
     ///
-    /// - Parameter written: how many bytes of the queue they were.
+    /// - Parameter written: The bytes that they occupied in the write queue.
     mutating func publish(_ batches: [Batch], queuedBytes written: Int, time: Duration, options: Log.Options) {
         for batch in batches {
             segments[segments.count - 1].take(

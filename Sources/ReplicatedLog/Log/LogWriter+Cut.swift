@@ -2,8 +2,8 @@ import ClusterCore
 import NIOCore
 
 extension LogWriter {
-    /// Cuts every entry after `after`. Memory first, so that nobody reads what goes; then the disk, newest segment
-    /// first.
+    /// Removes all entries after `after`: first from memory, so that readers stop seeing them, then from disk, newest
+    /// segment first.
     func truncate(after: LSN) throws(WALError) {
         let plan = try planCut(after: after)
         let removed = monitor.withLock { state in state.cut(plan) }
@@ -22,7 +22,7 @@ extension LogWriter {
         }
     }
 
-    /// Removes every entry and begins anew after `baseline`.
+    /// Removes all entries and restarts the log after `baseline`.
     func reset(to baseline: Baseline) throws(WALError) {
         do throws(DiskError) {
             let firsts = monitor.withLock { $0.segments.map(\.first) }
@@ -57,23 +57,23 @@ extension LogWriter {
     }
 }
 
-/// What is left after a cut.
+/// The state that the log will have after a truncation.
 struct CutPlan {
     struct Place {
-        /// The segment that becomes the newest.
+        /// The first LSN of the segment that becomes the active one.
         let first: LSN
-        /// Where its batches end then.
+        /// The file offset at which the segment is truncated.
         let end: UInt64
     }
 
     let after: LSN
     let history: History
-    /// Nil when nothing of what goes is on disk.
+    /// Where to truncate on disk; nil if none of the removed entries was written yet.
     let place: Place?
 }
 
 extension LogState {
-    /// Returns the segments that are no more, ascending.
+    /// Truncates the in-memory state and returns the first LSNs of the dropped segments, ascending.
     mutating func cut(_ plan: CutPlan) -> [LSN] {
         recent.cut(after: plan.after)
         last = plan.after

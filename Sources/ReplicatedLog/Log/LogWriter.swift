@@ -4,19 +4,19 @@ import Logging
 import NIOCore
 import Synchronization
 
-/// A closure by itself in a `Mutex` would be wrapped once more each time that it is read, and every call would pass through all wraps.
+/// Boxes the durability callback. A bare closure in a `Mutex` gains a reabstraction thunk each time it is read, so its
+/// call stack would grow without bound.
 struct NoticeReceiver: Sendable {
-    /// Called after each sync.
     var tell: @Sendable (DurableNotice) -> Void
 }
 
-/// Changes segment files: a thread of its own writes everything that was appended since it last looked, syncs once,
-/// and tells. A caller may do the same on its own thread meanwhile (``writeHere(bytesMax:)``).
+/// The only modifier of segment files. Its thread writes all queued batches, syncs once (group commit) and reports the
+/// durable LSN. A caller may do the same inline (``writeHere(bytesMax:)``).
 ///
-/// `@unchecked Sendable`: its variables belong to whoever has set ``LogState/isWriting``; the rest is shared through
+/// `@unchecked Sendable`: its variables belong to the thread that set ``LogState/isWriting``; all other state is behind
 /// the monitor.
 final class LogWriter: @unchecked Sendable {
-    /// What the writer does between two groups for a thread that waits for it.
+    /// An operation that the writer thread runs between group commits while the caller blocks.
     enum Request: Sendable {
         case truncate(after: LSN)
         case reset(Baseline)
@@ -36,11 +36,11 @@ final class LogWriter: @unchecked Sendable {
 
     /// The newest segment's file.
     var file: any DiskFile
-    /// Up to here the file is written, with batches or with zeros.
+    /// The offset up to which the active segment has been written, with batches or zeros.
     var zeroedEnd: UInt64 = 0
-    /// Batches for the newest segment that are not written yet, as they will lie there.
+    /// Batches about to be written to the active segment, already encrypted if the log has a key.
     private var pending: [Batch] = []
-    /// What these were in memory.
+    /// The size of the pending batches before encryption.
     private var pendingBytes = 0
     private let zeros: ByteBuffer
     /// Encrypts new batches; nil if the log is not encrypted.
@@ -93,10 +93,10 @@ final class LogWriter: @unchecked Sendable {
         return (batches, state.generation)
     }
 
-    /// Writes and syncs what was appended on the calling thread, unless the log's own is at work, something else waits for it,
-    /// or more than `bytesMax` waits.
+    /// Writes and syncs queued batches on the calling thread, unless the writer thread is busy, has a pending request,
+    /// or more than `bytesMax` is queued.
     ///
-    /// - Returns: the notice, which `onDurable` does not get then; nil when nothing was done.
+    /// - Returns: The notice, instead of passing it to `onDurable`; nil if nothing was written.
     func writeHere(bytesMax: Int) -> DurableNotice? {
         let work = monitor.withLock { state -> ([Batch], generation: UInt64)? in
             guard !state.isWriting, state.request == nil, !state.isClosing, state.queuedBytes <= bytesMax else {
@@ -166,7 +166,7 @@ final class LogWriter: @unchecked Sendable {
         }
     }
 
-    /// Writes and syncs `pending`, publishes it, and gives notice.
+    /// Writes and syncs the pending batches, records them in the shared state, and reports the durable LSN.
     private func flush(generation: UInt64, tell: (DurableNotice) -> Void) throws(WALError) {
         guard let newest = pending.last else { return }
         let offset = newestSegmentSpace().end
@@ -194,7 +194,7 @@ final class LogWriter: @unchecked Sendable {
         return length
     }
 
-    /// Ends the newest segment and begins the next one.
+    /// Seals the active segment and creates the next one.
     private func roll() throws(WALError) {
         let (full, history, durable) = monitor.withLock { state in
             (state.segments[state.segments.count - 1], state.written, state.durable)

@@ -37,7 +37,7 @@ package final class Monitor<State>: @unchecked Sendable {
         return try body(&state)
     }
 
-    /// Waits, with the lock given up meanwhile, until `isReady`; then runs `body`.
+    /// Waits on the condition variable until `isReady` is true, then runs `body` with the lock held.
     package func withLock<Result, Failure: Error>(
         when isReady: (State) -> Bool, _ body: (inout State) throws(Failure) -> Result
     ) throws(Failure) -> Result {
@@ -47,6 +47,6 @@ package final class Monitor<State>: @unchecked Sendable {
         return try body(&state)
     }
 
-    /// Lets everybody who waits look again. Call it without the lock, so that they do not run into it.
+    /// Wakes all waiting threads. Call it without the lock held, so that they do not immediately block on it.
     package func wakeAll() { pthread_cond_broadcast(condition) }
 }

@@ -1,12 +1,11 @@
 import ClusterCore
 import Synchronization
 
-/// The segment files open for reading, at most `filesMax`, the least recently used closed first. A file that goes
-/// while somebody reads it stays open until that reader is done.
+/// An LRU cache of segment files open for reading. An evicted file stays open until its readers finish.
 final class OpenSegments: Sendable {
     fileprivate struct Entry {
         let first: LSN
-        /// After a truncation the same name may be another file.
+        /// ``LogState/layout`` when the file was opened: after a truncation, its name may refer to another file.
         let layout: UInt64
         let file: any DiskFile
     }

@@ -1,7 +1,7 @@
 import ClusterCore
 import Synchronization
 
-/// Where sequential readers left off, so that they need not search from the last point of the index.
+/// Remembers the file offsets at which sequential readers stopped, to spare them a scan from the last index point.
 final class ReadHints: Sendable {
     private struct Hint {
         let lsn: LSN

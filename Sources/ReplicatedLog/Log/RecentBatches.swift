@@ -1,14 +1,13 @@
 import ClusterCore
 import NIOCore
 
-/// The newest batches, consecutive, in memory: those that the writer has yet to write, and before them as many as
-/// fit the cache.
+/// The in-memory tail of the log: all unwritten batches, and as many earlier ones as fit the cache.
 struct RecentBatches: Sendable {
     private var batches = CircularBuffer<Batch>(initialCapacity: 256)
-    /// The memory behind the batches.
+    /// The memory that the cached batches occupy.
     private(set) var bytes = 0
 
-    /// What a batch costs beside its bytes.
+    /// The estimated memory overhead per cached batch.
     private static let overheadBytes = 160
 
     var first: LSN? { batches.first?.first }
@@ -19,7 +18,7 @@ struct RecentBatches: Sendable {
         bytes += Self.cost(kept)
     }
 
-    /// Drops the oldest while the rest is more than `bytesMax`, but only durable ones.
+    /// Evicts the oldest durable batches until the cache fits `bytesMax`.
     mutating func evict(through durable: LSN, bytesMax: Int) {
         while bytes > bytesMax, let oldest = batches.first, oldest.last <= durable {
             batches.removeFirst()
@@ -27,7 +26,7 @@ struct RecentBatches: Sendable {
         }
     }
 
-    /// Drops what lies after `lsn`. The caller has seen to it that this is the end of a batch.
+    /// Drops the batches after `lsn`, which must be a batch boundary.
     mutating func cut(after lsn: LSN) {
         while let newest = batches.last, newest.last > lsn {
             batches.removeLast()
@@ -40,11 +39,9 @@ struct RecentBatches: Sendable {
         bytes = 0
     }
 
-    /// The batch that holds `lsn`.
     func batch(holding lsn: LSN) -> Batch? { index(of: lsn).map { batches[offset: $0] } }
 
-    /// Batches from the one that holds `lsn` on: at least one, more while all together have at most `bytesMax`
-    /// bytes. Nil when no batch here holds `lsn`.
+    /// Returns the batch that contains `lsn` and following ones, up to `bytesMax` in total; nil on a cache miss.
     func from(_ lsn: LSN, bytesMax: Int) -> [Batch]? {
         guard var position = index(of: lsn) else { return nil }
         var result: [Batch] = []
@@ -59,13 +56,12 @@ struct RecentBatches: Sendable {
         return result
     }
 
-    /// The length of the batches after `lsn`.
+    /// The total encoded size of the batches after `lsn`.
     func bytes(after lsn: LSN) -> Int {
         guard let start = index(of: lsn.next) else { return 0 }
         return (start..<batches.count).reduce(0) { $0 + batches[offset: $1].bytes.readableBytes }
     }
 
-    /// The headers of the batches after `lsn`.
     func headers(after lsn: LSN) -> [BatchHeader] {
         guard let start = index(of: lsn.next) else { return [] }
         return (start..<batches.count).map { batches[offset: $0].header }
@@ -80,7 +76,7 @@ struct RecentBatches: Sendable {
 
     private static func cost(_ batch: Batch) -> Int { batch.bytes.storageCapacity + overheadBytes }
 
-    /// A slice of a large buffer would keep all of it in memory.
+    /// Copies a batch that is a slice of a much larger buffer, which it would otherwise keep alive.
     private static func compacted(_ batch: Batch) -> Batch {
         let size = batch.bytes.readableBytes
         guard batch.bytes.storageCapacity > 2 * size + 1024 else { return batch }

@@ -2,8 +2,8 @@ import ClusterCore
 import Logging
 import NIOCore
 
-/// Opens the segments of a directory: keeps the longest valid prefix, cuts the rest if none of it was committed,
-/// and reports.
+/// Crash recovery: keeps the longest valid prefix of the segments, and truncates the rest unless it includes committed
+/// entries.
 struct LogRecovery {
     let store: SegmentStore
     let committed: LSN
@@ -12,19 +12,19 @@ struct LogRecovery {
     struct Result {
         let segments: [Segment]
         let history: History
-        /// Of the newest segment.
+        /// The active segment's open file.
         let file: any DiskFile
         let report: Recovery
     }
 
-    /// The valid prefix, and where and why it ends.
+    /// The longest valid prefix of the log, and the corruption that ends it.
     private struct Prefix {
         var segments: [Segment] = []
         var history = History()
         var file: (any DiskFile)?
-        /// The segment of the first invalid byte, and what is wrong there.
+        /// The first corruption found, and the segment that contains it.
         var damage: (segment: LSN, what: SegmentLoader.Damage)?
-        /// Segments after the prefix, ascending.
+        /// The first LSNs of the segments after the valid prefix, ascending.
         var rest: [LSN] = []
     }
 
@@ -62,7 +62,7 @@ struct LogRecovery {
         return prefix
     }
 
-    /// Appends a segment's valid part to the prefix, and returns what is wrong with the rest of it.
+    /// Adds a segment's valid part to the prefix, and returns the corruption that follows it, if any.
     private func take(
         _ first: LSN, _ loader: SegmentLoader, into prefix: inout Prefix
     ) throws(WALError) -> SegmentLoader.Damage? {
@@ -90,7 +90,7 @@ struct LogRecovery {
     private func checkCommitted(_ prefix: Prefix) throws(WALError) {
         let last = prefix.segments.last?.last ?? .zero
         if prefix.segments.isEmpty, let damage = prefix.damage, damage.segment > LSN(1), damage.segment > committed {
-            // Not committed, but what came before it is known to nobody.
+            // The oldest segment's header is lost, and with it the term and GTID state at which the log begins.
             throw .corrupt(
                 segment: Segment.name(damage.segment), offset: 0, lsn: damage.segment, reason: damage.what.reason)
         }
@@ -135,7 +135,8 @@ struct LogRecovery {
         }
     }
 
-    /// Everything up to `committed` was synced, and so was a segment before the next one was begun. Of the rest nobody knows.
+    /// Rewrites and syncs the active segment's tail. Only older segments and entries up to `committed` are known to
+    /// have been synced.
     private func confirm(_ newest: Segment, _ file: any DiskFile) throws(WALError) {
         let start = committed < newest.last ? newest.start(for: committed.next).offset : newest.end
         do throws(DiskError) {

@@ -1,22 +1,22 @@
 import ClusterCore
 
-/// What opening the log found.
+/// The state of the log that recovery found when opening it.
 public struct Recovery: Sendable {
-    /// The entry before the first one kept, and its term.
+    /// The LSN before the oldest retained entry, and its term.
     public let base: LSN
     public let baseTerm: Term
-    /// The terms of the entries kept: each run begins at its `first`, the first run at the first entry.
+    /// Where each term begins among the retained entries. The first run starts at the oldest entry.
     public let termRuns: [TermRun]
     public let last: LSN
     /// The newest memberships in the log, ascending, at most four; those before may have been purged.
     public let memberships: [MembershipRecord]
-    /// After the last entry.
+    /// The GTID state at the end of the log.
     public let state: GTIDState
-    /// What was invalid and removed; nil when everything was valid.
+    /// The corrupt tail that recovery removed; nil if the log was intact.
     public let cut: Cut?
     public let duration: Duration
 
-    /// Of a log that was begun anew.
+    /// The report for an empty log that starts at `baseline`.
     init(empty baseline: Baseline) {
         self.init(
             base: baseline.position.lsn, baseTerm: baseline.position.term, termRuns: [], last: baseline.position.lsn,
@@ -38,12 +38,12 @@ public struct Recovery: Sendable {
     }
 
     public struct Cut: Hashable, Sendable, CustomStringConvertible {
-        /// The file of the first invalid batch.
+        /// The name of the segment file with the first invalid batch.
         public let segment: String
         public let offset: UInt64
-        /// The last valid entry.
+        /// The LSN of the last valid entry.
         public let after: LSN
-        /// What was cut of that file, reserved space not counted.
+        /// Bytes removed from the segment, excluding preallocated space.
         public let bytes: UInt64
         /// How many later segments were removed.
         public let segmentsRemoved: Int

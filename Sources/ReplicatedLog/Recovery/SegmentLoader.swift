@@ -10,29 +10,29 @@ import NIOCore
     import Glibc
 #endif
 
-/// Reads what there is of a segment file when the log is opened.
+/// Loads and validates one segment file during recovery.
 struct SegmentLoader {
     let store: SegmentStore
 
     struct Loaded {
         var segment: Segment
-        /// After its last entry.
+        /// The GTID history after the segment's last entry.
         let history: History
         let file: any DiskFile
-        /// What follows the last valid batch and should not.
+        /// Corrupt data after the segment's last valid batch, if any.
         let damage: Damage?
     }
 
     struct Damage: Error {
         let offset: UInt64
-        /// Up to the last byte that is not zero.
+        /// The length of the corrupt region, up to its last non-zero byte.
         let bytes: UInt64
         let reason: String
     }
 
     private static let windowBytes = 1 << 20
 
-    /// Damage alone means that not even the header can be read.
+    /// Loads the segment that starts at `first`. Returns a failure if even its header is corrupt.
     func load(_ first: LSN) throws(WALError) -> Result<Loaded, Damage> {
         let file: any DiskFile
         let size: UInt64
@@ -62,7 +62,7 @@ struct SegmentLoader {
         return .success(try scan(header, file, size: size))
     }
 
-    /// A full segment by its trailer; nil when it has none.
+    /// Loads a sealed segment from its trailer; nil if it has no valid trailer.
     private func loadSealed(
         _ header: SegmentHeader, _ file: any DiskFile, size: UInt64
     ) throws(WALError) -> Loaded? {
@@ -83,11 +83,11 @@ struct SegmentLoader {
         }
     }
 
-    /// A segment by its batches, each verified.
+    /// Loads a segment by reading and verifying every batch.
     private func scan(_ header: SegmentHeader, _ file: any DiskFile, size: UInt64) throws(WALError) -> Loaded {
         var segment = Segment(header: header, fileBytes: size)
         var history = header.history
-        // Nothing is decrypted here: a key that is missing must never look like damage, which is cut off.
+        // Scan without decrypting: a missing key must never be mistaken for corruption, which is truncated.
         var scanner = BatchScanner(file, from: segment.end, to: size, windowBytes: Self.windowBytes, cipher: nil)
         var keys: Set<KeyID> = []
         var fault: BatchFault?
@@ -118,7 +118,7 @@ struct SegmentLoader {
         return Loaded(segment: segment, history: history, file: file, damage: damage)
     }
 
-    /// How far the last byte lies from `start` that is not zero; nil when all are.
+    /// The length of the file region from `start` to its last non-zero byte; nil if it is all zeros.
     private func bytesInUse(_ file: any DiskFile, from start: UInt64, to end: UInt64) throws(WALError) -> UInt64? {
         var offset = start
         var result: UInt64?

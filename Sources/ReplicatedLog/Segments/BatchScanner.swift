@@ -2,19 +2,19 @@ import ClusterCore
 import Cryptography
 import NIOCore
 
-/// Reads batches one after the other from a part of a segment file, through a window of bounded size.
+/// Reads batches sequentially from a range of a segment file, through a bounded buffer.
 struct BatchScanner {
     private let file: any DiskFile
-    /// Where the next batch begins.
+    /// The file offset of the next batch.
     private(set) var offset: UInt64
-    /// Where the last one ends, or the end of the file.
+    /// The file offset at which the scan stops.
     private let end: UInt64
     private let windowBytes: Int
-    /// Decrypts what ``next()`` returns; nil where there is no key, and nothing encrypted.
+    /// Decrypts the batches that ``next()`` returns. If nil, an encrypted batch is an error.
     private let cipher: LogCipher?
     private var window = ByteBuffer()
     private var windowStart: UInt64
-    /// The last batch was larger than a window: for the next header a little is enough.
+    /// Whether the last skipped batch exceeded the read buffer. If so, only a small read is made for the next header.
     private var isSparse = false
     private static let sparseBytes = 4096
 
@@ -32,7 +32,7 @@ struct BatchScanner {
         windowStart = offset
     }
 
-    /// The header of the next batch, which stays the next; nil at the end.
+    /// Returns the next batch's header without advancing; nil at the end.
     mutating func peekHeader() throws(Fault) -> BatchHeader? {
         guard offset < end else { return nil }
         var needed = BatchHeader.prefixBytes
@@ -69,7 +69,7 @@ struct BatchScanner {
         }
     }
 
-    /// The next batch, verified, as a slice of the window; nil at the end.
+    /// The next batch, verified but not decrypted, as a slice of the read buffer; nil at the end.
     mutating func nextStored() throws(Fault) -> Batch? {
         guard let header = try peekHeader() else { return nil }
         try fill(header.batchBytes)
@@ -82,7 +82,7 @@ struct BatchScanner {
         }
     }
 
-    /// The next stored batch that holds rows; nil where the batches end.
+    /// The next batch that contains user data, not decrypted; nil after the last valid batch.
     mutating func nextWithRows() throws(DiskError) -> Batch? {
         do throws(Fault) {
             while let batch = try nextStored() {
@@ -94,7 +94,7 @@ struct BatchScanner {
         return nil
     }
 
-    /// Sees to it that the window holds `needed` bytes from `offset` on, as far as there are so many.
+    /// Ensures that the read buffer holds `needed` bytes from `offset`, or all that remain.
     private mutating func fill(_ needed: Int) throws(Fault) {
         let windowEnd = windowStart + UInt64(window.readableBytes)
         if offset >= windowStart, offset + UInt64(needed) <= windowEnd { return }

@@ -1,7 +1,7 @@
 import ClusterCore
 
-/// The last sequence number of each (domain, server), as a small array: logs know few servers, and the sparse index
-/// relies on an order that only grows at its end.
+/// The highest GTID sequence number per (domain, server). An array, because a log sees few servers and the sparse index
+/// requires new pairs to be added at the end.
 struct GTIDFrontier: Hashable, Sendable {
     private(set) var marks: [GTID] = []
 
@@ -27,7 +27,7 @@ struct GTIDFrontier: Hashable, Sendable {
         marks.append(gtid)
     }
 
-    /// Whether `gtid`'s own server had come so far.
+    /// Whether the sequence number recorded for `gtid`'s domain and server is at least `gtid`'s.
     func reaches(_ gtid: GTID) -> Bool { self[gtid.domain, gtid.server].map { $0 >= gtid.sequence } ?? false }
 
     func isCovered(by position: GTIDPosition) -> Bool { marks.allSatisfy(position.covers) }

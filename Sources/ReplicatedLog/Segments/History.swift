@@ -1,18 +1,17 @@
 import ClusterCore
 
-/// A fragmented transaction of which the last fragment has not come yet.
+/// A fragmented transaction whose last fragment is not yet in the log.
 struct UnfinishedTransaction: Hashable, Sendable {
     let gtid: GTID
     let term: Term
-    /// Where its first fragment lies.
+    /// The LSN of the transaction's first fragment.
     let first: LSN
 }
 
-/// What the log has said up to some LSN: which transactions are complete, and which one is under way.
+/// The GTIDs completed up to some LSN, and the fragmented transaction in progress there.
 ///
-/// A fragmented transaction counts once its last fragment is there. Its fragments have one term and follow each
-/// other with nothing between them but no-ops and memberships of that term; anything else abandons it, and it does
-/// not count.
+/// A fragmented transaction is complete at its last fragment. Its fragments share one term, and only no-ops and
+/// memberships of that term may come between them. Any other entry abandons it.
 struct History: Hashable, Sendable {
     var frontier = GTIDFrontier()
     private(set) var open: UnfinishedTransaction?
@@ -41,11 +40,11 @@ struct History: Hashable, Sendable {
         }
     }
 
-    /// Like ``apply(_:)``, but only with the entries up to `lsn`.
+    /// Adds a batch's entries to the history, but only those up to `lsn`.
     mutating func apply(_ header: BatchHeader, through lsn: LSN) {
         if header.last <= lsn { return apply(header) }
         guard header.first <= lsn else { return }
-        // Only transactions share a batch.
+        // `lsn` is inside the batch, and only batches of whole transactions have several entries.
         open = nil
         var rest = lsn.rawValue - header.first.rawValue + 1
         for range in header.gtidRanges where rest > 0 {
@@ -55,7 +54,7 @@ struct History: Hashable, Sendable {
         }
     }
 
-    /// Whether a batch that comes next goes on with, or ends, the transaction under way.
+    /// Whether the batch with `header` belongs to the fragmented transaction in progress.
     func continues(_ header: BatchHeader) -> Bool {
         guard let open else { return false }
         return open.term == header.term && header.gtidRanges.first?.firstGTID == open.gtid

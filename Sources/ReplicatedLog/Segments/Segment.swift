@@ -1,26 +1,26 @@
 import ClusterCore
 
-/// What the memory holds of a segment: everything but its batches.
+/// The in-memory metadata and index of a segment file.
 struct Segment: Sendable {
     let header: SegmentHeader
     var index = SegmentIndex()
-    /// Where the batches end, an offset in bytes.
+    /// The file offset at which the segment's batches end.
     var end: UInt64
-    /// The last entry; before `first` when there is none.
+    /// The segment's last LSN; less than `first` if the segment is empty.
     var last: LSN
-    /// The runs of terms that begin in this segment's part of the log.
+    /// The Raft terms that begin in this segment, with their first LSNs.
     var termRuns: [TermRun] = []
-    /// The newest memberships in it, at most ``membershipsMax``, in order.
+    /// The LSNs of the segment's newest membership entries, ascending; at most ``membershipsMax``.
     var memberships: [LSN] = []
-    /// When it was full, in seconds since 1970; nil while it takes batches.
+    /// When the segment was sealed, in seconds since 1970; nil while it is active.
     var sealedAt: UInt64?
     /// The length of the file, reserved space included.
     var fileBytes: UInt64
-    /// When the last batch was appended by its leader, in milliseconds since 1970; of a segment that was read by its trailer,
-    /// when it was full.
+    /// The leader's timestamp of the last batch, in milliseconds since 1970. A segment loaded from its trailer uses its
+    /// sealing time.
     var appendedMs: UInt64 = 0
 
-    /// Enough to reach back to a committed membership through every truncation that may come.
+    /// How many membership LSNs a segment tracks: enough that a committed one survives any truncation.
     static let membershipsMax = 64
 
     init(header: SegmentHeader, fileBytes: UInt64) {
@@ -35,8 +35,8 @@ struct Segment: Sendable {
     var lastTerm: Term { termRuns.last?.term ?? header.previousTerm }
     var name: String { Self.name(first) }
 
-    /// Takes in a batch that lies at `end`.
-    /// - Parameter history: before the batch; moved past it.
+    /// Records a batch that was written at the segment's end.
+    /// - Parameter history: The GTID history before the batch; advanced past it.
     mutating func take(_ batch: BatchHeader, history: inout History, indexIntervalBytes: Int) {
         let lastIndexed = index.points.last?.offset ?? UInt64(header.headerBytes)
         if end - lastIndexed >= UInt64(indexIntervalBytes) {
@@ -53,7 +53,7 @@ struct Segment: Sendable {
         appendedMs = max(appendedMs, batch.appendedMs ?? 0)
     }
 
-    /// The last place at or before `lsn` from which batches can be read on, and the history there.
+    /// The nearest index point at or before `lsn`, from which a scan can start.
     func start(for lsn: LSN) -> ScanStart {
         guard let point = index.lastPoint(where: { index.points[$0].lsn <= lsn }) else { return beginning }
         return start(at: point)
@@ -81,7 +81,7 @@ struct Segment: Sendable {
     }
 }
 
-/// A place in a segment, with the history before it.
+/// A batch boundary in a segment where a scan can start, with the GTID history before it.
 struct ScanStart: Sendable {
     let lsn: LSN
     let offset: UInt64

@@ -1,14 +1,14 @@
 import ClusterCore
 import NIOCore
 
-/// What a segment file begins with. The byte layout is in this module's README.
+/// The header of a segment file. The byte layout is in this module's README.
 struct SegmentHeader: Hashable, Sendable {
     let first: LSN
-    /// Of the entry before `first`.
+    /// The term of the last entry before this segment.
     let previousTerm: Term
-    /// Seconds since 1970.
+    /// When the segment was created, in seconds since 1970.
     let created: UInt64
-    /// Before `first`.
+    /// The GTID history before the segment's first entry.
     let history: History
 
     static let magic: UInt64 = 0x3147_4553_4C41_5757  // "WWALSEG1", little-endian
@@ -18,13 +18,12 @@ struct SegmentHeader: Hashable, Sendable {
     private static let markBytes = 16
     static let headerBytesMax = rounded(fixedBytes + GTIDFrontier.marksMax * markBytes + 4)
 
-    /// A whole number of blocks, where the first batch begins.
+    /// The header's size, padded to whole blocks. The first batch starts at this offset.
     var headerBytes: Int { Self.rounded(Self.fixedBytes + history.frontier.marks.count * Self.markBytes + 4) }
 
     private static func rounded(_ bytes: Int) -> Int { (bytes + blockBytes - 1) / blockBytes * blockBytes }
 
-    /// How many bytes of a file to read for its header, from its first block; the block alone when that holds no
-    /// header.
+    /// The header length declared in a segment's first block; one block if the magic number is wrong.
     static func headerBytes(firstBlock: ByteBuffer) -> Int {
         guard firstBlock.little(UInt64.self, at: firstBlock.readerIndex) == magic,
             let length = firstBlock.little(UInt32.self, at: firstBlock.readerIndex + 12)
@@ -50,7 +49,7 @@ struct SegmentHeader: Hashable, Sendable {
         return buffer
     }
 
-    /// Why a file's beginning is not a segment header.
+    /// Why a segment header could not be decoded.
     enum Fault: Error, Hashable {
         case damaged(String)
         case newerVersion(UInt32)
@@ -63,7 +62,7 @@ struct SegmentHeader: Hashable, Sendable {
         self.history = history
     }
 
-    /// - Parameter buffer: the file's first ``headerBytes(firstBlock:)``, or what there is of them.
+    /// - Parameter buffer: The file's first ``headerBytes(firstBlock:)`` bytes, or fewer if it is truncated.
     init(reading buffer: ByteBuffer) throws(Fault) {
         var fields = buffer
         guard let magic = fields.readInteger(endianness: .little, as: UInt64.self), magic == Self.magic else {
@@ -112,7 +111,7 @@ extension ByteBuffer {
         return GTID(domain: domain, server: server, sequence: sequence)
     }
 
-    /// 32 bytes: GTID, term, first LSN; zeros when there is none.
+    /// Writes an unfinished transaction as 32 bytes (GTID, term, first LSN), or zeros for nil.
     mutating func write(_ run: UnfinishedTransaction?) {
         write(run?.gtid ?? GTID(domain: 0, server: 0, sequence: 0))
         writeInteger((run?.term ?? .zero).rawValue, endianness: .little)

@@ -1,18 +1,18 @@
 import ClusterCore
 
-/// A sparse index of one segment: about one point per `indexIntervalBytes`, each with the history before it.
+/// A sparse index of one segment: about one point per `indexIntervalBytes`, each with the GTID history before it.
 ///
-/// The points of a segment share their (domain, server) pairs, so that a point costs some 24 bytes and 8 for each pair.
+/// All points share one list of (domain, server) pairs, so a point costs about 24 bytes plus 8 per pair.
 struct SegmentIndex: Hashable, Sendable {
     struct Point: Hashable, Sendable {
-        /// The batch at `offset` begins with this entry.
+        /// The first LSN of the batch at `offset`.
         let lsn: LSN
         let offset: UInt64
-        /// Where this point's sequence numbers begin.
+        /// The index in `sequences` of this point's first GTID sequence number.
         let sequencesStart: UInt32
-        /// How many of `pairs` were known.
+        /// How many (domain, server) pairs the log had seen at this point.
         let sequencesCount: UInt32
-        /// The fragmented transaction under way, as an index of `runs`; -1 for none.
+        /// The fragmented transaction in progress, as an index into `runs`; -1 for none.
         let run: Int32
     }
 
@@ -28,7 +28,7 @@ struct SegmentIndex: Hashable, Sendable {
 
     init() {}
 
-    /// Nil when the parts, read from a file, do not fit together.
+    /// Builds an index from arrays read from a segment trailer. Fails if they are inconsistent.
     init?(points: [Point], pairs: [Pair], sequences: [UInt64], runs: [UnfinishedTransaction]) {
         var used = 0
         for point in points {
@@ -47,8 +47,8 @@ struct SegmentIndex: Hashable, Sendable {
         self.runs = runs
     }
 
-    /// - Parameter history: before the entry at `lsn`. Its pairs are those of the point before, and new ones after
-    ///   them.
+    /// Adds an index point.
+    /// - Parameter history: The GTID history before `lsn`. Its pairs must extend those of the previous point.
     mutating func add(lsn: LSN, offset: UInt64, history: History) {
         let marks = history.frontier.marks
         for mark in marks.dropFirst(pairs.count) { pairs.append(Pair(domain: mark.domain, server: mark.server)) }
@@ -64,8 +64,8 @@ struct SegmentIndex: Hashable, Sendable {
         for mark in marks { sequences.append(mark.sequence) }
     }
 
-    /// Forgets the points after `lsn`.
-    /// - Parameter history: as it is then; new points continue from its pairs.
+    /// Removes the index points after `lsn`.
+    /// - Parameter history: The GTID history at `lsn`, whose pairs new points will extend.
     mutating func cut(after lsn: LSN, history: History) {
         points.removeAll { $0.lsn > lsn }
         sequences.removeLast(sequences.count - (points.last.map { Int($0.sequencesStart + $0.sequencesCount) } ?? 0))
@@ -82,8 +82,8 @@ struct SegmentIndex: Hashable, Sendable {
         return History(frontier: GTIDFrontier(marks: marks), open: point.run < 0 ? nil : runs[Int(point.run)])
     }
 
-    /// The last point that satisfies `isBefore`, which holds for a first part of the points; nil when it holds for
-    /// none.
+    /// Binary search for the last index point that satisfies `isBefore`, which must hold for a prefix of the points;
+    /// nil if none does.
     func lastPoint(where isBefore: (Int) -> Bool) -> Int? {
         let end = partitionPoint(points.count, isBefore)
         return end == 0 ? nil : end - 1

@@ -11,26 +11,26 @@ struct SegmentStore: Sendable {
 
     func path(_ first: LSN) -> String { directory + "/" + Segment.name(first) }
 
-    /// The first LSNs of all segments, ascending. Changes nothing: a reader may look while the log is being written.
+    /// The first LSNs of all segment files, ascending. Read-only, so it is safe while the log is being written.
     func list() throws(DiskError) -> [LSN] {
         try disk.list(directory).compactMap { Segment.first(named: $0) }.sorted()
     }
 
-    /// Removes what a crash left half made. For the log's owner, before anything is created.
+    /// Removes temporary segment files left by a crash. Only the log's owner may call it, before creating segments.
     func removeUnfinished() throws(DiskError) {
         for name in try disk.list(directory) where name.hasSuffix(".wal" + Self.unfinished) {
             try disk.remove(directory + "/" + name)
         }
     }
 
-    /// Newest first, as ``remove(_:)`` wants it.
+    /// Removes all segments, newest first, so that a crash leaves a prefix of the log.
     func removeAll() throws(WALError) {
         do throws(DiskError) { try remove(try list().reversed()) } catch { throw WALError(error) }
     }
 
     func open(_ first: LSN) throws(DiskError) -> any DiskFile { try disk.open(path(first), creating: false) }
 
-    /// Creates a segment under another name, and renames it when its header is durable: a segment file always has one.
+    /// Creates a segment under a temporary name and renames it once synced, so that a segment file always has a header.
     func create(_ header: SegmentHeader) throws(DiskError) -> (file: any DiskFile, segment: Segment) {
         let path = path(header.first)
         let unfinished = try disk.open(path + Self.unfinished, creating: true)
@@ -39,7 +39,7 @@ struct SegmentStore: Sendable {
         if options.fsync { try unfinished.syncAll() }
         try disk.rename(path + Self.unfinished, to: path)
         if options.fsync { try disk.syncDirectory(directory) }
-        // Once more, so that errors speak of it by its name.
+        // Reopen the file, so that errors show its final name.
         let file = try disk.open(path, creating: false)
         return (file, Segment(header: header, fileBytes: try file.size()))
     }
@@ -48,7 +48,7 @@ struct SegmentStore: Sendable {
         if options.reservesSpace { try file.reserve(UInt64(options.segmentBytesMax)) }
     }
 
-    /// Puts the trailer behind the batches and gives the rest of the reserved space back.
+    /// Seals a segment: appends the trailer and releases unused preallocated space.
     func seal(_ segment: inout Segment, file: any DiskFile, history: History) throws(DiskError) {
         let sealedAt = options.nowSeconds
         let trailer = SegmentTrailer(of: segment, history: history, sealedAt: sealedAt)
@@ -61,18 +61,17 @@ struct SegmentStore: Sendable {
         segment.fileBytes = segment.end + UInt64(bytes.readableBytes)
     }
 
-    /// Cuts a segment's file to its first `end` bytes, durably; what follows reads as zeros, so that nothing that
-    /// lay there can be taken for a batch later.
+    /// Durably truncates a segment file to `end` bytes. The rest reads as zeros, so that stale batches cannot reappear.
     func cut(_ file: any DiskFile, to end: UInt64) throws(DiskError) {
         try file.truncate(to: end)
         try reserve(file)
         if options.fsync { try file.syncAll() }
     }
 
-    /// Writes a part of a file once more, as it was read, and syncs it.
+    /// Rewrites a range of a file with its own contents, and syncs it.
     ///
-    /// What a process finds in a file may be in memory alone: its predecessor died before the sync, or the sync failed. After a failed
-    /// sync the kernel calls the pages clean, so another sync alone would succeed without writing them.
+    /// The data may exist only in the page cache, if the previous process died before its sync or the sync failed.
+    /// After a failed sync the kernel marks the pages clean, so another sync alone would not write them.
     func confirm(_ file: any DiskFile, from start: UInt64, to end: UInt64) throws(DiskError) {
         guard options.fsync else { return }
         var offset = start

@@ -1,8 +1,8 @@
 import ClusterCore
 import NIOCore
 
-/// What a full segment ends with: all that opening the log needs of it, so that its batches need not be read again.
-/// The byte layout is in this module's README.
+/// The trailer of a sealed segment. It holds the index, so that recovery need not read the batches. The byte layout is
+/// in this module's README.
 struct SegmentTrailer: Sendable {
     let first: LSN
     let last: LSN
@@ -14,7 +14,7 @@ struct SegmentTrailer: Sendable {
 
     static let magic: UInt64 = 0x3152_4C49_4154_5757  // "WWTAILR1", little-endian
     static let fixedBytes = 64
-    /// Checksum, length of the whole trailer, magic: the file's last bytes.
+    /// The size of the trailer's last fields: checksum, trailer length and magic number.
     static let footBytes = 16
     static let trailerBytesMax = 64 << 20
 
@@ -24,7 +24,7 @@ struct SegmentTrailer: Sendable {
         end = segment.end
         self.sealedAt = sealedAt
         var index = segment.index
-        // One more point, at the end: the history that the next segment begins with.
+        // A final index point records the GTID history with which the next segment begins.
         index.add(lsn: segment.last.next, offset: segment.end, history: history)
         self.index = index
         termRuns = segment.termRuns
@@ -70,7 +70,7 @@ struct SegmentTrailer: Sendable {
         ]
     }
 
-    /// How long the trailer is that ends with these last bytes of a file; nil when they end none.
+    /// The trailer length declared in a file's last bytes; nil if they are not the end of a trailer.
     static func length(foot: ByteBuffer) -> Int? {
         let start = foot.readerIndex
         guard foot.readableBytes == footBytes, foot.little(UInt64.self, at: start + 8) == magic,
@@ -80,17 +80,18 @@ struct SegmentTrailer: Sendable {
         return Int(length)
     }
 
-    /// Whether it belongs to the segment of `header`, whose batches end at `end`, and nothing in it lies outside.
+    /// Whether this trailer matches the segment with `header`, whose batches end at `end`, and indexes nothing outside
+    /// it.
     func describes(_ header: SegmentHeader, end: UInt64) -> Bool {
         guard first == header.first, self.end == end, last >= first.previous, last < .limit,
             let final = index.points.last,
             final.lsn == last.next, final.offset == end
         else { return false }
-        // Points ascend, so the first and the last bound them all.
+        // Index points ascend, so checking the first and the last covers all of them.
         return index.points[0].lsn >= first && index.points[0].offset >= UInt64(header.headerBytes)
     }
 
-    /// Nil for anything that is not a whole and undamaged trailer.
+    /// Decodes a trailer. Fails if it is incomplete or corrupt.
     init?(reading buffer: ByteBuffer) {
         var fields = buffer
         let covered = buffer.readableBytes - Self.footBytes
@@ -126,7 +127,7 @@ struct SegmentTrailer: Sendable {
 }
 
 extension ByteBuffer {
-    /// `count` elements, if the buffer can hold so many: nothing is allocated for a count that it cannot.
+    /// Reads `count` elements. Returns nil before allocating if the buffer is too short for them.
     fileprivate mutating func readMany<T>(_ count: Int, bytesEach: Int, _ read: (inout ByteBuffer) -> T?) -> [T]? {
         guard count * bytesEach <= readableBytes else { return nil }
         var elements: [T] = []

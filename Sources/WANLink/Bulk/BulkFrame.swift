@@ -1,10 +1,10 @@
 import NIOCore
 
-/// How the content of a bulk frame is written. The numbers are on the wire.
+/// The encoding of a bulk frame's content. The raw values are part of the wire format.
 enum BulkEncoding: UInt8, Sendable, CaseIterable {
-    /// One payload, as it was handed over.
+    /// The frame holds one payload, without link compression.
     case stored = 0
-    /// A piece of the session's zstd stream; decompressed, it holds payloads, each behind its length as u32.
+    /// The frame holds a chunk of the session's zstd stream, which decompresses to payloads with u32 length prefixes.
     case zstd = 1
 }
 
@@ -25,7 +25,7 @@ struct BulkFrame: Equatable, Sendable {
     var rawBytes: Int
     var content: ByteBuffer
 
-    /// The header alone; the content follows it uncopied.
+    /// Encodes only a bulk frame's header, so that the content can follow without being copied.
     static func header(sequence: UInt64, form: BulkEncoding, cost: Int, rawBytes: Int) -> ByteBuffer {
         var buffer = ByteBuffer()
         buffer.reserveCapacity(headerByteCount)
@@ -41,7 +41,7 @@ struct BulkFrame: Equatable, Sendable {
         self.content = content
     }
 
-    /// - Parameter rawBytesMax: how much the content may be when it is decompressed.
+    /// - Parameter rawBytesMax: The limit on the content's decompressed size.
     init(_ payload: ByteBuffer, rawBytesMax: Int) throws(BulkError) {
         var payload = payload
         guard
@@ -58,16 +58,16 @@ struct BulkFrame: Equatable, Sendable {
     }
 }
 
-/// Why a bulk session can't go on. Its connections are closed; what was under way is sent again in the next.
+/// A fatal error in a bulk session. Its connections are closed, and data in flight is resent in the next session.
 enum BulkError: Error, Equatable, CustomStringConvertible {
     case malformed(String)
-    /// A frame that came before, or that no honest sender can have sent yet.
+    /// A frame's sequence number is a duplicate, or implausibly far ahead.
     case outOfOrder(sequence: UInt64, expected: UInt64)
-    /// More than the credit allows.
+    /// The sender exceeded its flow control credit.
     case overdrawn(cost: UInt64, limit: UInt64)
     case decompression(String)
     case compression(String)
-    /// What the payloads' owner said about them.
+    /// The ``BulkPayloads`` could not convert a payload.
     case content(String)
 
     var description: String {

@@ -1,22 +1,21 @@
 import NIOCore
 
-/// What the owner of bulk payloads knows of them: they hold parts that are compressed already, and to compress such bytes
-/// once more is of no use. Called on worker threads.
+/// Converts bulk payloads between their stored form, which is already compressed, and a form that the link can compress
+/// well. Called on worker threads.
 public protocol BulkPayloads: Sendable {
-    /// The same payload with nothing in it compressed, for a line that compresses by itself.
+    /// Decompresses a payload before the link compresses it.
     ///
-    /// - Parameters:
-    ///   - bytesMax: How long the result may be; what would go beyond stays as it is.
-    ///   - groups: Whether the peer's release understands groups of batches.
-    /// - Returns: parts; with `groups`, those of ``StreamCompressor/ownBlockBytesMin`` and more are compressed with statistics
-    ///   of their own.
+    /// - Parameter bytesMax: The size limit of the result. Data beyond it stays in its stored form.
+    /// - Parameter groups: Whether the peer supports batch groups.
+    /// - Returns: The payload in parts. With `groups`, each part of at least ``StreamCompressor/ownBlockBytesMin`` ends
+    ///   a zstd block.
     func expand(_ parts: [ByteBuffer], bytesMax: Int, groups: Bool) throws -> [ByteBuffer]
 
-    /// What ``expand(_:bytesMax:groups:)`` gave at the sender, as this node keeps it.
+    /// Converts a payload that the sender expanded into this node's stored form.
     func pack(_ payload: ByteBuffer) throws -> ByteBuffer
 }
 
-/// Payloads of which nothing is known.
+/// Passes bulk payloads through unchanged.
 public struct OpaquePayloads: BulkPayloads {
     public init() {}
     public func expand(_ parts: [ByteBuffer], bytesMax: Int, groups: Bool) -> [ByteBuffer] { parts }

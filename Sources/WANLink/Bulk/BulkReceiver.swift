@@ -2,15 +2,15 @@ import ClusterCore
 import Logging
 import NIOCore
 
-/// Takes in the bulk that one peer sends: a session over one or several streams, put into order, decompressed, and handed
-/// on. Gives the peer as much credit as the window and the owner's backlog allow.
+/// Receives one peer's bulk session: reorders the frames from its streams, decompresses them and delivers the payloads.
+/// Grants the peer as much flow control credit as the window and the local backlog allow.
 ///
-/// All state is confined to the loop; decompressing is not.
+/// All state is confined to the event loop. Decompression runs on worker threads.
 final class BulkReceiver {
     private struct Waiting {
         var frame: BulkFrame
         var session: UInt64
-        /// Nil for what is not compressed.
+        /// The session's decompressor; nil for an uncompressed frame.
         var decompressor: StreamDecompressor?
     }
 
@@ -28,9 +28,9 @@ final class BulkReceiver {
     private var grant: CreditGrant
     private var reassembly = Reassembly()
     private var decompressor: StreamDecompressor?
-    /// In order, across sessions: what an earlier one brought in full is not asked for again.
+    /// Ordered frames that await delivery. They outlive their session, so that they need not be sent again.
     private var queue = CircularBuffer<Waiting>()
-    /// Of `queue`, what belongs to sessions that have ended.
+    /// The bytes in `queue` that belong to closed sessions.
     private var staleBytes = 0
     private var isWorking = false
 
@@ -46,12 +46,12 @@ final class BulkReceiver {
     }
 
     var lines: [PeerConnection] { Array(streams.values) }
-    /// Whether all streams of the session are there.
+    /// Whether all streams of the bulk session are connected.
     var isConnected: Bool { isComplete }
 
     // MARK: The session
 
-    /// Takes in an accepted connection; the first one with another session id ends the session before it.
+    /// Adds an accepted connection as a stream. A new session id closes the previous session.
     func add(_ connection: PeerConnection) {
         guard let stream = connection.hello?.stream else { return connection.close(reason: "it names no bulk session") }
         if stream.session != session || streamsWanted == 0 {
@@ -68,7 +68,7 @@ final class BulkReceiver {
         tellCredit(first: true)
     }
 
-    /// A connection is gone: with it its session, since what was on its way there is lost.
+    /// Ends the session of a closed connection, because its frames in flight are lost.
     func remove(_ connection: PeerConnection) {
         guard streams.values.contains(where: { $0 === connection }) else { return }
         end(reason: "another stream of its session is down")
@@ -86,7 +86,7 @@ final class BulkReceiver {
         for line in lines { line.close(reason: reason) }
     }
 
-    /// The peer is none any more: what it sent is dropped.
+    /// Ends the session and discards undelivered frames, after the peer was removed from the cluster.
     func abandon(reason: String) {
         end(reason: reason)
         queue.removeAll()
@@ -151,7 +151,7 @@ final class BulkReceiver {
         switch result {
         case .success(let payloads): deliver(payloads, of: waiting)
         case .failure(let error):
-            // What follows in that session can't be decompressed either.
+            // After a decompression error, the later frames of the same zstd stream are unusable too.
             let failed = waiting.session
             queue.removeAll { $0.session == failed }
             staleBytes = queue.reduce(0) { $0 + ($1.session == session ? 0 : $1.frame.cost) }
@@ -172,7 +172,7 @@ final class BulkReceiver {
 
     // MARK: Credit
 
-    /// Call it when the owner holds less than before.
+    /// Sends the peer new flow control credit, if any is due. Call it when the local backlog shrinks.
     func tellCredit(first: Bool = false) {
         guard isComplete, let network, let line = streams[0] else { return }
         let held = network.bulkHeldBytes + staleBytes
@@ -183,7 +183,7 @@ final class BulkReceiver {
     }
 }
 
-/// What a worker does for a receiver.
+/// Decompresses one bulk frame into payloads on a worker thread.
 struct DecompressionJob: Sendable {
     let frame: BulkFrame
     let decompressor: StreamDecompressor

@@ -1,37 +1,37 @@
 import NIOCore
 
-/// What a bulk sender tells the link it works for. On the loop.
+/// Callbacks from a ``BulkSender`` to its link, all on the event loop.
 protocol BulkSenderOwner: AnyObject {
-    /// The shortest of the control line's latest round trips; nil before the first.
+    /// The minimum recent round-trip time of the control connection; nil until one is measured.
     var roundTripMin: TimeAmount? { get }
-    /// The receiver has given its first credit: the session can be used.
+    /// The receiver has granted its first credit, so the bulk session can send.
     func bulkReady()
-    /// Half of the queue is free again, or credit has come.
+    /// The sender accepts payloads again: half of its queue is free and it has credit.
     func bulkWritable()
-    /// The session can't go on.
+    /// The bulk session failed and must be restarted.
     func bulkFailed(_ reason: String)
 }
 
-/// Sends the payloads for one peer in order over the streams of a session, as far as the receiver's credit and the sockets
-/// take them, and compresses them when the peer is far away.
+/// Sends bulk payloads to one peer over the streams of a session, limited by the receiver's credit and the socket
+/// buffers. Compresses them if the round-trip time is high.
 ///
-/// All state is confined to the loop; compressing is not.
+/// All state is confined to the event loop. Compression runs on worker threads.
 final class BulkSender {
     struct Settings {
         var compresses: Bool
-        /// Peers with such a round trip or a longer one are compressed for, those with less than half of it are not;
-        /// between the two it stays as it was. Zero compresses for all, even before a round trip is known.
+        /// The round-trip time at which compression starts. It stops below half of this. Zero always compresses, even
+        /// before the first measurement.
         var farFrom: TimeAmount
         var payloads: any BulkPayloads
-        /// Payloads that wait here, in bytes as they were handed over.
+        /// The limit on queued payload bytes, before link compression.
         var queueBytesMax: Int
-        /// Bytes that one socket has not taken.
+        /// The limit on unsent bytes per connection.
         var lineBytesMax: Int
     }
 
-    /// What is compressed as one piece, in bytes as handed over; more only when a single payload is larger.
+    /// The payload bytes compressed into one frame. Only a single larger payload exceeds this.
     static let pieceBytes = 256 << 10
-    /// How much a piece may be once it is expanded; what goes beyond stays compressed as it was.
+    /// The limit on one frame's payloads after expansion. Data beyond it keeps its stored compression.
     static let expandedBytesMax = 8 << 20
 
     private struct Payload {
@@ -43,12 +43,12 @@ final class BulkSender {
     private let eventLoop: any EventLoop
     private weak var owner: (any BulkSenderOwner)?
     private var lines: [PeerConnection] = []
-    /// What a worker brings back for an earlier session is dropped.
+    /// Counts sessions, so that compression results for an earlier session can be discarded.
     private var session = 0
     private var peerDecompresses = false
     private var peerKnowsGroups = false
     private var isReady = false
-    /// The receiver's first word has come.
+    /// Whether the receiver's first credit message has arrived.
     private var hasCredit = false
     private(set) var credit = CreditAccount()
     private var nextSequence: UInt64 = 0
@@ -57,11 +57,11 @@ final class BulkSender {
     private var isFar = false
     private var queue = CircularBuffer<Payload>()
     private var queuedBytes = 0
-    /// A worker compresses; these bytes.
+    /// Whether a compression job is running, and the size of its input.
     private var isWorking = false
     private var workingBytes = 0
     private var isAdvancing = false
-    /// Somebody hands payloads over right now and will see himself how much room there is.
+    /// Set during `send`, whose caller checks the capacity itself and needs no writability callback.
     private var isTaking = false
     private var owesWritable = false
     private(set) var counters = BulkCounters()
@@ -74,10 +74,10 @@ final class BulkSender {
 
     // MARK: The session
 
-    /// Begins a session on these connections, one a stream. It is ready when the receiver's first credit has come, which
-    /// may be before the last stream is up here.
+    /// Starts a session with one connection per stream. It is ready once the receiver's first credit has arrived, which
+    /// may already be the case.
     ///
-    /// - Precondition: the session before it has been closed.
+    /// - Precondition: The previous session is closed.
     func open(_ lines: [PeerConnection]) {
         precondition(self.lines.isEmpty, "a bulk session begins while another is open")
         self.lines = lines
@@ -86,7 +86,7 @@ final class BulkSender {
         beginIfReady()
     }
 
-    /// Ends the session; what waits is dropped.
+    /// Ends the session and discards queued payloads.
     func close() {
         session += 1
         lines = []
@@ -125,16 +125,16 @@ final class BulkSender {
     private var unsentBytes: Int { lines.reduce(0) { $0 + $1.unsentBytes } }
     private var queueRoom: Int { settings.queueBytesMax - queuedBytes - workingBytes - unsentBytes }
 
-    /// How many bytes may be handed over until the queue's bound or the end of the credit is reached.
+    /// How many more payload bytes the send queue and the receiver's credit allow.
     var capacity: Int {
         guard isReady else { return 0 }
         return max(0, min(queueRoom, credit.bytesLeft - queuedBytes - workingBytes))
     }
 
-    /// What was handed over and no socket has taken.
+    /// Bytes accepted for sending but not yet written to a socket.
     var pendingBytes: Int { queuedBytes + workingBytes + unsentBytes }
 
-    /// - Returns: false, and nothing is taken, when ``capacity`` is 0.
+    /// Queues a payload. Returns false and queues nothing if ``capacity`` is 0.
     func send(_ parts: [ByteBuffer], bytes: Int) -> Bool {
         guard capacity > 0 else {
             owesWritable = true
@@ -148,9 +148,9 @@ final class BulkSender {
         return true
     }
 
-    /// Goes on as far as it goes: call it when a socket or the credit has room again.
+    /// Sends as many queued payloads as possible. Call it when a socket becomes writable or credit arrives.
     func advance() {
-        // A socket that takes what it is given at once calls back here.
+        // A write can re-enter this method through the socket's writability callback.
         guard !isAdvancing else { return }
         isAdvancing = true
         while isReady, !isWorking, !queue.isEmpty, credit.hasRoom, let line = freestLine() {
@@ -169,7 +169,7 @@ final class BulkSender {
         }
     }
 
-    /// The stream with the least unsent bytes, unless even that has enough.
+    /// The stream with the fewest unsent bytes; nil if all streams are full.
     private func freestLine() -> PeerConnection? {
         guard let line = lines.min(by: { $0.unsentBytes < $1.unsentBytes }) else { return nil }
         return line.unsentBytes < settings.lineBytesMax ? line : nil
@@ -192,7 +192,7 @@ final class BulkSender {
 
     // MARK: Compressing
 
-    /// Whether payloads are compressed now, and at which level.
+    /// The current zstd level; nil while payloads are not compressed.
     var compressionLevel: Int? { isFar && settings.compresses && peerDecompresses ? chooser.level : nil }
 
     private var compresses: Bool {
@@ -250,9 +250,9 @@ final class BulkSender {
     }
 }
 
-/// What went over a link's bulk lines since it exists.
+/// The total bulk bytes sent on a link.
 public struct BulkCounters: Sendable, Equatable {
-    /// Before and after the link's compression; afterwards headers are included.
+    /// Bytes before and after link compression. `wireBytes` includes frame headers.
     public var rawBytes: UInt64 = 0
     public var wireBytes: UInt64 = 0
 
@@ -262,7 +262,7 @@ public struct BulkCounters: Sendable, Equatable {
     }
 }
 
-/// What a worker does for a sender.
+/// Compresses payloads into one bulk frame on a worker thread.
 struct CompressionJob: Sendable {
     let payloads: [[ByteBuffer]]
     let level: Int

@@ -9,11 +9,11 @@ import NIOPosix
     import Darwin
 #endif
 
-/// The threads that compress and decompress bulk, so that the loop, which carries the commits, never does.
+/// Thread pools that keep bulk compression and decompression off the event loop, which handles commits.
 enum CompressionThreads {
-    /// These give way to every other thread: a catch-up may take what is left of the processor and no more.
+    /// Low-priority threads for large jobs, so that a peer's catch-up uses only spare CPU.
     private static let catchUpPool = startPool(threads: 2)
-    /// Small pieces are the latest writes, which readers at the other end wait for.
+    /// A normal-priority thread for small jobs, which carry recent writes that remote readers wait for.
     private static let livePool = startPool(threads: 1)
     private static let liveBytesMax = 64 << 10
 
@@ -43,7 +43,7 @@ enum CompressionThreads {
         }
     }
 
-    /// On Linux a niceness is a thread's own.
+    /// Lowers the calling thread's priority. On Linux, niceness is per thread.
     private static func giveWay() {
         #if os(Linux)
             _ = setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, 5)

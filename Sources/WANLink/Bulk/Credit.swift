@@ -1,10 +1,9 @@
 import NIOCore
 
-/// What the receiver of bulk lets the sender send, as a total since the session began: losing or doubling one message
-/// does no harm, and credit that was given is never taken back.
+/// Flow control credit from a bulk receiver, as a byte total since the session began. A lost or duplicated message is
+/// harmless, and credit is never revoked.
 ///
-/// Layout of a ``FrameType/credit`` frame, network order: limit u64, why no more is given for now as length u16 and
-/// UTF-8 (empty: nothing stands in the way).
+/// Layout, in network order: limit u64, then the reason why credit is withheld as length u16 and UTF-8 (empty if none).
 struct CreditMessage: Equatable, Sendable {
     var limit: UInt64
     var obstacle = ""
@@ -28,13 +27,13 @@ struct CreditMessage: Equatable, Sendable {
     }
 }
 
-/// The sender's side: what it may still send.
+/// The sender's flow control state: credit granted and spent.
 struct CreditAccount: Equatable, Sendable {
     private(set) var spent: UInt64 = 0
     private(set) var limit: UInt64 = 0
     private(set) var obstacle = ""
 
-    /// A frame may overdraw by itself, so that one larger than the window passes; the next waits.
+    /// Whether any credit is left. One frame may overdraw it, so that a frame larger than the window can be sent.
     var hasRoom: Bool { spent < limit }
     var bytesLeft: Int { limit > spent ? Int(clamping: limit - spent) : 0 }
 
@@ -46,10 +45,10 @@ struct CreditAccount: Equatable, Sendable {
     }
 }
 
-/// The receiver's side: what it has given and what it can give.
+/// The receiver's flow control state.
 ///
-/// Bytes are under way until they are `taken`: handed to their owner in order. What the owner still holds (`held`), for
-/// example until its disk has it, counts against the window as well.
+/// Bytes count against the window until they are delivered in order (`taken`), and then for as long as the application
+/// holds them, for example until they are on disk.
 struct CreditGrant: Equatable, Sendable {
     let windowBytes: Int
     private(set) var limit: UInt64 = 0
@@ -67,15 +66,14 @@ struct CreditGrant: Equatable, Sendable {
 
     mutating func take(cost: Int) { taken += UInt64(cost) }
 
-    /// What was received and not taken.
+    /// Bytes received but not yet delivered.
     var waitingBytes: Int { Int(clamping: received - min(taken, received)) }
 
-    /// What to tell the sender now; nil when there is nothing worth it.
+    /// The credit message to send; nil if too little has changed.
     ///
-    /// - Parameters:
-    ///   - heldBytes: What the owner holds of what it took.
-    ///   - obstacle: Why nothing more can be taken for now.
-    ///   - isFirst: The session begins: the sender waits for a word whatever it says.
+    /// - Parameter heldBytes: Delivered bytes that the application still holds.
+    /// - Parameter obstacle: Why the receiver accepts nothing at present.
+    /// - Parameter isFirst: Forces a message, because the sender waits for one at the start of a session.
     mutating func next(heldBytes: Int, obstacle: String?, isFirst: Bool = false) -> CreditMessage? {
         let free = max(0, windowBytes - heldBytes)
         let possible = obstacle == nil ? max(limit, taken + UInt64(free)) : limit

@@ -1,15 +1,15 @@
-/// Puts the frames of a session, which come over several streams, back into their order.
+/// Restores the order of a bulk session's frames, which arrive on several streams.
 ///
-/// How much waits here is bounded by the receiver's credit: frames are checked against it before they come here.
+/// Memory is bounded because frames are checked against the receiver's credit first.
 struct Reassembly: Sendable {
     private(set) var next: UInt64 = 0
     private var waiting: [UInt64: BulkFrame] = [:]
-    /// The costs of the frames that wait for an earlier one.
+    /// The credit used by buffered out-of-order frames.
     private(set) var waitingBytes = 0
-    /// More frames than this out of order, and the sender is not one of ours.
+    /// A frame further ahead of the expected sequence number than this is a protocol error.
     static let waitingFramesMax = 65_536
 
-    /// - Returns: The frames that are in order now.
+    /// Adds a frame and returns all frames that can now be delivered in order.
     mutating func insert(_ frame: BulkFrame) throws(BulkError) -> [BulkFrame] {
         guard frame.sequence >= next, waiting[frame.sequence] == nil,
             frame.sequence - next <= UInt64(Reassembly.waitingFramesMax)

@@ -6,14 +6,14 @@ import NIOCore
 ///
 /// `@unchecked Sendable`: used by one job at a time.
 final class StreamCompressor: @unchecked Sendable {
-    /// The history, 2^n bytes. The receiver refuses more.
+    /// The base-2 logarithm of the zstd window size. The receiver rejects larger windows.
     static let windowLog: Int32 = 22
     static let levels = 1...9
-    /// A sorted part of so many bytes ends its zstd block, so that parts of another kind get statistics of their own: with blocks of
-    /// 128 KB, levels 1 to 9 would have one for all columns.
+    /// A column stream of at least this size ends its zstd block, so that each column gets its own entropy tables.
+    /// Otherwise levels 1 to 9 share them across a 128 KB block.
     static let ownBlockBytesMin = 2_048
-    /// Shorter matches in digits and the like are chance, and cost more than the digits do. The lowest levels have this by
-    /// themselves, the others find shorter ones. Levels 7 and 9 take 6 instead.
+    /// The minimum zstd match length. Shorter matches in digits are accidental and cost more than literals. This is the
+    /// default only at the lowest levels; levels 7 and 9 cap it at 6.
     private static let matchBytesMin: Int32 = 7
 
     private let context: OpaquePointer
@@ -27,10 +27,9 @@ final class StreamCompressor: @unchecked Sendable {
 
     deinit { ZSTD_freeCCtx(context) }
 
-    /// Compresses `parts` as one piece. Another level than before begins the history anew: zstd changes it only between
-    /// its frames.
+    /// Compresses `parts` into one chunk. A change of level resets the history, because zstd needs a new frame for it.
     ///
-    /// - Parameter areSorted: Large parts hold bytes of one kind each.
+    /// - Parameter areSorted: Whether each large part holds one kind of data.
     func compress(_ parts: [ByteBuffer], level wanted: Int, areSorted: Bool = false) throws(BulkError) -> ByteBuffer {
         var output = ByteBuffer()
         output.reserveCapacity(4_096 + parts.reduce(0) { $0 + $1.readableBytes } / 2)
@@ -55,7 +54,7 @@ final class StreamCompressor: @unchecked Sendable {
         _ = try check(ZSTD_CCtx_setParameter(context, parameter, value))
     }
 
-    /// Feeds `input` until all of it is taken and, for an end or a flush, all that belongs to it is out.
+    /// Passes all of `input` to zstd. For a flush or end directive, also drains all pending output.
     private func push(_ input: ByteBuffer, _ directive: ZSTD_EndDirective, to output: inout ByteBuffer)
         throws(BulkError)
     {

@@ -1,12 +1,12 @@
 import CZstd
 import NIOCore
 
-/// The other end of a ``StreamCompressor``.
+/// Decompresses the zstd stream of a ``StreamCompressor``.
 ///
 /// `@unchecked Sendable`: used by one job at a time.
 final class StreamDecompressor: @unchecked Sendable {
     private let context: OpaquePointer
-    /// Reserved at once for a piece; beyond it the buffer grows with what really comes out.
+    /// The most output memory allocated in advance. Beyond it the buffer grows with the decompressed data.
     private static let reserveBytesMax = 1 << 20
 
     init() throws(BulkError) {
@@ -17,7 +17,8 @@ final class StreamDecompressor: @unchecked Sendable {
 
     deinit { ZSTD_freeDCtx(context) }
 
-    /// One piece. It must give exactly `rawBytes`, which the caller has bounded; nothing beyond is ever written.
+    /// Decompresses one chunk, which must yield exactly `rawBytes`. The caller bounds that size, and output never
+    /// exceeds it.
     func decompress(_ piece: ByteBuffer, rawBytes: Int) throws(BulkError) -> ByteBuffer {
         var output = ByteBuffer()
         output.reserveCapacity(min(rawBytes, StreamDecompressor.reserveBytesMax))

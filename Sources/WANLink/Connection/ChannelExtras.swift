@@ -6,14 +6,13 @@ extension Channel {
         do { return try syncOptions?.getOption(.bufferedWritableBytes) ?? 0 } catch { return 0 }
     }
 
-    /// Stops and starts reading.
     func setReading(_ reads: Bool) {
         do { try syncOptions?.setOption(.autoRead, value: reads) } catch {
             // Only a closed channel refuses; its end is reported by channelInactive.
         }
     }
 
-    /// Bounds what one turn of the loop reads for a tunnel.
+    /// Limits how much a tunnel's channel reads per event loop iteration.
     func readTunnelPieces() {
         do {
             try syncOptions?.setOption(
@@ -26,7 +25,7 @@ extension Channel {
         }
     }
 
-    /// Lets writability change when the unsent bytes pass `mark`, in either direction.
+    /// Sets both the low and the high write buffer watermark to `mark`.
     func setMark(at mark: Int) {
         do { try syncOptions?.setOption(.writeBufferWaterMark, value: .init(low: mark, high: mark)) } catch {
             // Only a closed channel refuses; its end is reported by channelInactive.
@@ -43,7 +42,7 @@ extension SocketAddress {
 }
 
 extension String {
-    /// Without control characters, so that a peer's text cannot forge log lines; at most 1,024 characters.
+    /// The text without control characters, so that a peer cannot forge log lines, and cut to 1,024 characters.
     var printable: String {
         String(
             String.UnicodeScalarView(unicodeScalars.prefix(1_024).filter { $0.properties.generalCategory != .control }))

@@ -1,8 +1,7 @@
 import NIOCore
 
-/// Notices that a line has gone silent. It counts ticks instead of reading a clock: four ticks a timeout, a ping on
-/// each, and a line on which nothing was heard for five of them in a row (at least the timeout, at most 5/4 of it) is
-/// dead.
+/// Detects a dead connection by counting timer ticks. There are four ticks per timeout, each with a ping. The
+/// connection is dead after one to 1.25 timeouts without incoming bytes.
 struct Keepalive: Equatable {
     static let ticksPerTimeout = 4
 
@@ -11,7 +10,7 @@ struct Keepalive: Equatable {
 
     enum Action: Equatable { case ping, dead }
 
-    /// Any byte counts, not only frames: a large one may be long under way.
+    /// Records incoming traffic. Any byte counts, because a large frame may take long to arrive.
     mutating func heard() { heardSinceTick = true }
 
     mutating func tick() -> Action {

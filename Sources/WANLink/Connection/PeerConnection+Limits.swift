@@ -1,16 +1,16 @@
 import NIOCore
 
 extension PeerConnection {
-    /// The bounds of a connection, in bytes where the name says so.
+    /// The timeout and size limits of a peer connection.
     struct Limits {
         var timeout: TimeAmount
-        /// The longest payload, by what the connection turned out to be for.
+        /// The maximum frame payload on control and on bulk connections.
         var controlFrameBytesMax: Int
         var bulkFrameBytesMax: Int
-        /// Unsent bytes before control frames are dropped, and before a bulk stream gets no more.
+        /// The limits on unsent bytes, at which control frames are dropped and a bulk stream is paused.
         var controlQueueBytesMax: Int
         var bulkLineBytesMax: Int
-        /// The congestion control to ask for; nil leaves the host's.
+        /// The TCP congestion control algorithm; nil keeps the system default.
         var congestion: String?
 
         func frameBytesMax(_ purpose: ConnectionPurpose) -> Int {

@@ -2,8 +2,8 @@ import ClusterCore
 import NIOCore
 import TLS
 
-/// One TCP connection between two nodes: frames, handshake, keepalive, counters. It knows nothing of what the payloads
-/// mean and nothing of dialling again.
+/// One TCP connection between two nodes: framing, handshake, keepalive and counters. It neither interprets payloads nor
+/// reconnects.
 ///
 /// All state is confined to the channel's event loop.
 final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
@@ -13,29 +13,29 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
     enum Side { case dialled, accepted }
 
     private enum State {
-        /// Dialled: the hello is out. Accepted: it has not come yet.
+        /// The handshake is in progress: waiting for the peer's hello or welcome.
         case greeting
         case established
-        /// Nothing is read or sent any more; `reason` is what the owner is told.
+        /// No more frames are read or sent. `reason` is reported to the connection's owner.
         case closing(reason: String)
         case closed
     }
 
     let side: Side
     let limits: Limits
-    /// Dialled: what was or will be sent. Accepted: what came; nil before.
+    /// The handshake's hello message. On an accepted connection it is nil until received.
     private(set) var hello: PeerHello?
     private(set) var welcome: Welcome?
-    /// Dialled: the other side's reason, when it refused.
+    /// The reason that the peer gave for refusing this outgoing connection.
     private(set) var refusal: String?
     private(set) var establishedAt: NIODeadline?
     private(set) var roundTrip: RoundTrip?
-    /// The congestion control in effect; nil where there is none.
+    /// The TCP congestion control in effect; nil if the channel has none.
     private(set) var congestion: Congestion?
     private(set) var bytesIn: UInt64 = 0
     private(set) var bytesOut: UInt64 = 0
     private(set) var remoteAddress = "unknown"
-    /// nil without TLS.
+    /// The connection's TLS state; nil without TLS.
     private(set) var secured: SecuredChannel?
 
     private weak var owner: (any PeerConnectionOwner)?
@@ -44,13 +44,12 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
     private var keepalive = Keepalive()
     private var ticker: Scheduled<Void>?
     private var lastTick: (takenBytes: UInt64, wasFull: Bool) = (0, false)
-    /// Bounds the handshake and the last frame: neither may take longer than the timeout.
+    /// Timer ticks spent in the handshake or while closing, which the timeout also limits.
     private var ticksOutsideConversation = 0
     private var context: ChannelHandlerContext?
-    /// Reused for headers and small frames: once the socket has taken it, it is ours alone again.
+    /// A reusable buffer for headers and small frames. It is uniquely referenced again once the socket has written it.
     private var scratch = ByteBuffer()
-    /// Bytes of the connection's kind wait in one buffer with their header up to this size, above it as parts of a
-    /// writev.
+    /// Payloads up to this size are copied into their header's buffer. Larger ones are sent with `writev`.
     private static let coalescedBytesMax = 4_096
 
     init(dialling hello: PeerHello, limits: Limits, owner: any PeerConnectionOwner) {
@@ -76,23 +75,23 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
     /// Completes when the channel is closed; nil when there is none.
     var closeFuture: EventLoopFuture<Void>? { context?.channel.closeFuture }
 
-    /// Whether less than half the queue's bound is unsent.
+    /// Whether the connection is established and its send queue is less than half full.
     var isWritable: Bool { isEstablished && (context?.channel.isWritable ?? false) }
 
     var unsentBytes: Int { context?.channel.unsentBytes ?? 0 }
 
-    /// How many bytes may be handed over until the queue's bound is reached.
+    /// The free space in the connection's send queue, in bytes.
     var capacity: Int {
         guard isEstablished, let hello else { return 0 }
         return max(0, limits.queueBytesMax(hello.purpose) - unsentBytes)
     }
 
-    /// Whether the channel reads by itself, as all do but tunnels that are held up.
+    /// Whether the channel has `autoRead` on. Only tunnels under backpressure turn it off.
     private var isChannelReading: Bool {
         do { return try context?.channel.syncOptions?.getOption(.autoRead) ?? true } catch { return true }
     }
 
-    /// Stops and starts reading, for what flows through a tunnel.
+    /// Pauses or resumes reading, to apply backpressure to a tunnel.
     func setReading(_ reads: Bool) { context?.channel.setReading(reads) }
     func readTunnelPieces() { context?.channel.readTunnelPieces() }
 
@@ -105,7 +104,7 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
         context.flush()
     }
 
-    /// Tells the other side why, then closes.
+    /// Sends the peer a refusal with `reason`, then closes the connection.
     func refuse(_ reason: String) {
         guard let context else { return }
         switch state {
@@ -116,8 +115,8 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
         finishAndClose(.all, reason: "refused it: \(reason)", context: context)
     }
 
-    /// Sends a last frame, and reads on until the other side closes or the timeout ends. A closed socket would answer a ping
-    /// with a reset, and drop what it has not sent yet.
+    /// Sends a final frame and half-closes, reading until the peer closes or the timeout expires. A fully closed socket
+    /// would answer a ping with a reset and drop its unsent data.
     func sendLast(_ type: FrameType, _ payload: ByteBuffer, reason: String) {
         guard isEstablished, let context else { return }
         write(type, [payload], context: context)
@@ -125,7 +124,8 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
         finishAndClose(.output, reason: reason, context: context)
     }
 
-    /// Closes at once; what is unsent is lost. The owner is told `reason`, later or before this returns.
+    /// Closes the connection immediately, dropping unsent data. The owner receives `reason`, possibly before this
+    /// returns.
     func close(reason: String) {
         switch state {
         case .greeting, .established: state = .closing(reason: reason)
@@ -134,7 +134,7 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
         context?.close(promise: nil)
     }
 
-    /// Closes without another word to the owner.
+    /// Closes the connection without notifying its owner.
     func abandon() {
         owner = nil
         close(reason: "no longer wanted")
@@ -199,7 +199,7 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
         }
     }
 
-    /// Puts TLS on a channel on which this will be the next handler.
+    /// Adds TLS to the channel. This connection must be the next handler in the pipeline.
     func protect(_ channel: any Channel, by handler: TLSHandler) throws {
         try channel.pipeline.syncOperations.addHandler(handler)
         secured = SecuredChannel(handler)
@@ -241,7 +241,7 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
         fail((error as? TLSError).map(SecuredChannel.explain) ?? "\(error)")
     }
 
-    // MARK: Conversation
+    // MARK: Handshake and keepalive
 
     private var isReading: Bool {
         switch state {
@@ -259,7 +259,7 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
             guard ticksOutsideConversation >= Keepalive.ticksPerTimeout else { return }
             close(reason: "no handshake within \(limits.timeout.nanoseconds / 1_000_000) ms")
         case .established:
-            // What is not read can't be heard either: the one who does not read bounds that.
+            // Silence is expected while reading is paused; the code that paused it must limit the wait.
             if takesBulk() || !isChannelReading { keepalive.heard() }
             switch keepalive.tick() {
             case .dead: fail("silent for \(limits.timeout.nanoseconds / 1_000_000) ms")
@@ -270,14 +270,14 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
     }
 
     private func ping(context: ChannelHandlerContext) {
-        // While the other side of a tunnel does not read, pings would pile up; it does not wait for them either.
+        // Pings would pile up while a tunnel's peer has paused reading, and it expects none then.
         if hello?.purpose.isTunnel == true, unsentBytes > 0 { return }
         write(.ping, [ByteBuffer(integer: NIODeadline.now().uptimeNanoseconds)], context: context)
         context.flush()
     }
 
-    /// Whether a full socket has taken more since the last tick, which means that the other side acknowledged something.
-    /// On a thin line a pong waits behind the bulk for longer than the timeout; this does not.
+    /// Whether a full socket has drained since the last tick, which proves that the peer is alive. On a slow link a
+    /// pong can queue behind bulk data for longer than the timeout.
     private func takesBulk() -> Bool {
         let unsent = UInt64(unsentBytes)
         let taken = bytesOut - min(bytesOut, unsent)
@@ -353,7 +353,7 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
         establishedAt = .now()
         state = .established
         context.channel.setMark(at: max(1, limits.queueBytesMax(purpose) / 2))
-        // How far the peer is decides how it is sent to: that is asked at once.
+        // Measure the round-trip time immediately, because it decides whether bulk data is compressed.
         if side == .dialled, purpose == .control { ping(context: context) }
         owner?.connectionEstablished(self)
     }

@@ -1,15 +1,15 @@
-/// What a connection tells its owner, all on the loop.
+/// Callbacks from a ``PeerConnection``, all on its event loop.
 protocol PeerConnectionOwner: AnyObject {
-    /// A hello came in: welcome it or not.
+    /// Decides whether to accept an incoming connection, given its hello.
     func connection(_ connection: PeerConnection, judge hello: PeerHello) -> HelloCheck.Verdict
-    /// A welcome came in: what is wrong with it, if anything is.
+    /// Validates the peer's handshake reply. Returns the reason to reject it, or nil.
     func connection(_ connection: PeerConnection, judge welcome: Welcome) -> String?
-    /// The handshake is done on either side; for an accepted connection ``PeerConnection/hello`` says whose it is.
+    /// The handshake has completed. On an accepted connection, ``PeerConnection/hello`` identifies the peer.
     func connectionEstablished(_ connection: PeerConnection)
-    /// A control, bulk, request or response frame.
+    /// Delivers a received frame, other than a handshake or keepalive frame.
     func connection(_ connection: PeerConnection, received frame: Frame)
-    /// Unsent bytes have fallen to half the queue's bound.
+    /// The connection's send queue has drained to half of its limit.
     func connectionWritable(_ connection: PeerConnection)
-    /// Called once, at the end, whatever the reason, if the channel ever was active.
+    /// Called once when the connection closes for any reason, if its channel was ever active.
     func connectionClosed(_ connection: PeerConnection, reason: String)
 }

@@ -1,7 +1,7 @@
 import NIOCore
 
-/// A line's round-trip time, smoothed as TCP does it (RFC 6298: an eighth of each new sample), and the shortest of the
-/// latest samples, which a busy machine does not lengthen.
+/// A connection's round-trip time: smoothed as in TCP (RFC 6298), and the minimum of the recent samples, which CPU load
+/// does not inflate.
 struct RoundTrip: Equatable {
     private static let samplesMax = 8
 

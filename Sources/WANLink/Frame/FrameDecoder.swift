@@ -3,7 +3,7 @@ import NIOCore
 /// One received frame whose checksum was right.
 struct Frame: Equatable, Sendable {
     var type: FrameType
-    /// A slice of the read buffer when the frame lay in one read, else a buffer of its own.
+    /// The frame's payload: a slice of the read buffer if it arrived in one read, otherwise a copy.
     var payload: ByteBuffer
 }
 
@@ -16,7 +16,7 @@ struct FrameDecoder {
     /// The longest payload accepted. May be changed between frames, as the handshake does.
     var frameBytesMax: Int
 
-    /// Reserved at once for a payload that is still under way; beyond it the buffer grows with what arrives.
+    /// The most memory allocated in advance for an incomplete payload. Beyond it the buffer grows as bytes arrive.
     private static let reserveBytesMax = 1 << 20
 
     private var input = ByteBuffer()
@@ -30,7 +30,7 @@ struct FrameDecoder {
         var missing: Int { Int(header.length) - payload.readableBytes }
     }
 
-    /// What is reserved for a payload under way.
+    /// The memory allocated for the incomplete frame's payload.
     var reservedBytes: Int { partial?.payload.capacity ?? 0 }
 
     init(frameBytesMax: Int) { self.frameBytesMax = frameBytesMax }

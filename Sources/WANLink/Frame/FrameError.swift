@@ -1,4 +1,4 @@
-/// Why bytes from a peer are not a frame. The connection they came on is closed.
+/// Why a frame from a peer could not be decoded. The connection is then closed.
 enum FrameError: Error, Equatable, CustomStringConvertible {
     case truncatedHeader
     case notOurProtocol(magic: UInt16)

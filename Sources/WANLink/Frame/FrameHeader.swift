@@ -1,29 +1,30 @@
 import CChecksum
 import NIOCore
 
-/// What a frame carries. The numbers are on the wire: never reuse one.
+/// The type of a frame. The raw values are part of the wire format: never reuse one.
 enum FrameType: UInt8, CaseIterable, Sendable {
     /// The dialling side's first frame: a ``PeerHello``.
     case hello = 1
     /// The accepting side's answer: a ``Welcome``.
     case welcome = 2
-    /// The accepting side's other answer, and a failed request's: the reason as UTF-8. The connection closes after it.
+    /// Rejects a hello or a request, with the reason as UTF-8. The connection then closes.
     case refusal = 3
     /// 8 bytes that the other side sends back in a pong. Either side may ping.
     case ping = 4
     case pong = 5
     /// An opaque payload on a control connection.
     case control = 6
-    /// A numbered piece of a bulk session: a ``BulkFrame``.
+    /// A sequence-numbered ``BulkFrame`` of a bulk session.
     case bulk = 7
-    /// An opaque payload on a request connection, and what answers it.
+    /// The opaque request and response payloads on a request connection.
     case request = 8
     case response = 9
-    /// On a bulk connection, against the stream: a ``CreditMessage``.
+    /// A flow control ``CreditMessage`` from a bulk receiver to the sender.
     case credit = 10
-    /// The accepting side of a tunnel has reached its database: the address that the database sees, as UTF-8.
+    /// A tunnel's accepting side has connected to its database. The payload is the client address that the database
+    /// sees, as UTF-8.
     case opened = 11
-    /// On a tunnel that is open, in both directions: bytes.
+    /// Raw bytes in an open tunnel, in either direction.
     case data = 12
 }
 
@@ -71,7 +72,7 @@ struct FrameHeader: Equatable, Sendable {
             magic, version, type.rawValue, header.flags, UInt8(0), UInt16(0), header.length, checksum)
     }
 
-    /// Reads a header of which all 16 bytes are there, and checks everything but the payload.
+    /// Reads and validates a complete frame header. The checksum is verified later, with the payload.
     static func read(from buffer: inout ByteBuffer, frameBytesMax: Int) throws(FrameError) -> FrameHeader {
         guard
             let (magic, version, type, flags, reserved, reservedPair, length, checksum) = buffer.readMultipleIntegers(

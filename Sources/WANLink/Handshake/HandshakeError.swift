@@ -4,9 +4,9 @@ import NIOCore
 enum HandshakeError: Error, Equatable, CustomStringConvertible {
     case malformed(String)
     case unknownPurpose(UInt8)
-    /// A frame that has no place at this point of the conversation.
+    /// A frame type that is invalid in the connection's current state.
     case unexpected(FrameType)
-    /// The other side said no, and why.
+    /// The peer refused the connection, with this reason.
     case refused(String)
 
     var description: String {
@@ -27,7 +27,7 @@ extension ByteBuffer {
         writeBytes(bytes)
     }
 
-    /// Reads what ``writeShortString(_:)`` wrote; nil when it is not there in full. Invalid UTF-8 is mended.
+    /// Reads a string with a u16 length prefix; nil if it is truncated. Invalid UTF-8 is repaired.
     mutating func readShortString() -> String? {
         guard let count = readInteger(as: UInt16.self) else { return nil }
         return readString(length: Int(count))

@@ -1,6 +1,6 @@
 import ClusterCore
 
-/// Who this node is to its peers.
+/// The identity that this node presents to peers in the handshake.
 public struct PeerIdentity: Sendable, Hashable {
     public var clusterID: String
     public var number: NodeNumber
@@ -14,7 +14,7 @@ public struct PeerIdentity: Sendable, Hashable {
     }
 }
 
-/// What the accepting side makes of a hello, before the membership is asked.
+/// Validates the protocol version, features and identity in an incoming hello, before membership is checked.
 enum HelloCheck {
     enum Verdict: Equatable {
         case welcome(Welcome)

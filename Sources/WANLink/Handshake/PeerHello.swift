@@ -1,22 +1,22 @@
 import ClusterCore
 import NIOCore
 
-/// What a connection is for. The numbers are on the wire.
+/// What a peer connection is used for. The raw values are part of the wire format.
 public enum ConnectionPurpose: UInt8, Sendable, CaseIterable {
     /// Votes, heartbeats, acknowledgements: small frames that never wait behind bulk ones.
     case control = 1
-    /// Batches of the log.
+    /// Carries log batches, with flow control.
     case bulk = 2
     /// One request and its answer, from a node that need not belong to the cluster yet.
     case request = 3
-    /// A client's conversation with this node's database: bytes in both directions.
+    /// A tunnel for a client's session with the accepting node's database.
     case tunnel = 4
-    /// A copy of this node's database, and the caller's wishes for it: bytes in both directions, as in a tunnel.
+    /// A tunnel for requesting and streaming a copy of the accepting node's database.
     case copy = 5
-    /// Requests for this node's HTTP API that the caller passes on, as in a tunnel.
+    /// A tunnel for requests forwarded to the accepting node's HTTP API.
     case api = 6
 
-    /// Whether bytes flow in both directions once the connection is open.
+    /// Whether the connection carries a raw byte stream in both directions.
     var isTunnel: Bool { self == .tunnel || self == .copy || self == .api }
 }
 
@@ -25,7 +25,7 @@ public struct LinkFeatures: OptionSet, Sendable, Hashable {
     public let rawValue: UInt64
     public init(rawValue: UInt64) { self.rawValue = rawValue }
 
-    /// Bulk goes in numbered frames over the streams of a session, against credit. Needed.
+    /// Bulk data uses numbered frames, parallel streams and credit-based flow control. Required of every peer.
     static let bulkSessions = LinkFeatures(rawValue: 1 << 0)
     /// Bulk frames may hold pieces of a zstd stream.
     static let zstd = LinkFeatures(rawValue: 1 << 1)
@@ -39,11 +39,11 @@ public struct LinkFeatures: OptionSet, Sendable, Hashable {
     static let supported: LinkFeatures = [.bulkSessions, .zstd, .tunnels, .batchGroups]
 }
 
-/// Which stream of which session a bulk connection is.
+/// Identifies a bulk connection as one of the parallel streams of a session.
 struct BulkStream: Sendable, Equatable {
-    /// Chosen at random by the sender; new after each break.
+    /// The session id, chosen randomly by the sender after each disconnect.
     var session: UInt64
-    /// From 0.
+    /// The stream's zero-based index in its session.
     var index: UInt8
     /// How many streams the session has.
     var count: UInt8
@@ -61,18 +61,18 @@ public struct PeerHello: Sendable, Equatable {
     public var protocols: ClosedRange<UInt16> = PeerHello.supportedProtocols
     public var features: LinkFeatures = .supported
     public var purpose: ConnectionPurpose
-    /// Empty when the sender does not belong to a cluster yet.
+    /// The sender's cluster id; empty if it has not joined a cluster yet.
     public var clusterID: String
     public var number: NodeNumber?
     /// The sender's configured `node.id`.
     public var id: String
-    /// Whom the sender believes it dialled.
+    /// The member that the sender intended to reach.
     public var to: NodeNumber?
-    /// Of a bulk connection.
+    /// The session and stream of a bulk connection; nil for other purposes.
     var stream: BulkStream?
     /// Where the connection comes from, `host:port`. Filled in by the receiver, not on the wire.
     public var remoteAddress = ""
-    /// What the sender showed in the TLS handshake. Filled in by the receiver, not on the wire.
+    /// The sender's TLS certificate. Filled in by the receiver, not on the wire.
     public var certificate: CertificateDetails?
 
     static let supportedProtocols: ClosedRange<UInt16> = 1...1
@@ -118,7 +118,7 @@ public struct PeerHello: Sendable, Equatable {
 }
 
 extension BulkStream {
-    /// Nil when nothing follows: the caller's release knows no sessions.
+    /// Reads the stream fields of a hello; nil if the sender's release predates bulk sessions.
     fileprivate init?(from buffer: inout ByteBuffer) throws(HandshakeError) {
         guard let (session, index, count) = buffer.readMultipleIntegers(as: (UInt64, UInt8, UInt8).self) else {
             return nil

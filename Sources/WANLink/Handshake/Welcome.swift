@@ -1,14 +1,14 @@
 import ClusterCore
 import NIOCore
 
-/// The accepting side's yes to a ``PeerHello``.
+/// The handshake reply that accepts a ``PeerHello``.
 ///
-/// Layout, integers in network order: protocol u16, features u64, number u16 (0 = none yet), node id as length u16 and
-/// UTF-8. Bytes after that are from a later release and are skipped.
+/// Layout, in network order: protocol u16, features u64, number u16 (0 = none yet), node id as length u16 and UTF-8.
+/// Trailing bytes from later releases are ignored.
 struct Welcome: Sendable, Equatable {
-    /// The highest version that both sides speak.
+    /// The highest protocol version that both sides support.
     var protocolVersion: UInt16
-    /// What both sides offer.
+    /// The optional features that both sides support.
     var features: LinkFeatures
     var number: NodeNumber?
     var id: String

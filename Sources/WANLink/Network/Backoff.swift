@@ -1,8 +1,7 @@
 import NIOCore
 
-/// How long to wait before dialling again: doubling from 50 ms to 1 s, of which a random half to whole is taken so that
-/// nodes that lost each other together do not dial together. After a line that was up for long the first try comes at once: it
-/// tells whether the peer's process has ended.
+/// Exponential reconnect backoff from 50 ms to 1 s, with jitter so that nodes do not redial in step. After a stable
+/// connection the first retry is immediate, to detect quickly that the peer's process has exited.
 struct Backoff {
     static let first: TimeAmount = .milliseconds(50)
     static let longest: TimeAmount = .seconds(1)
@@ -21,7 +20,7 @@ struct Backoff {
         return .nanoseconds(Int64.random(in: whole / 2...whole, using: &generator))
     }
 
-    /// A line that stayed up for this long counts as a success; one that falls sooner goes on doubling.
+    /// Resets the backoff if the connection lasted at least the longest delay.
     mutating func wasUp(for time: TimeAmount) {
         guard time >= Backoff.longest else { return }
         failures = 0

@@ -17,9 +17,9 @@ protocol DiallerOwner: AnyObject {
     func diallerDown(_ dialler: Dialler, reason: String)
 }
 
-/// Keeps one outgoing line, control or bulk, to one peer: dials, and dials again with backoff, until stopped.
+/// Maintains one outgoing control or bulk connection to a peer, reconnecting with backoff until stopped.
 ///
-/// All state is confined to the loop.
+/// All state is confined to the event loop.
 final class Dialler: PeerConnectionOwner {
     private enum State {
         case stopped
@@ -39,7 +39,7 @@ final class Dialler: PeerConnectionOwner {
     private var backoff = Backoff()
     private var generator = SystemRandomNumberGenerator()
     private var lastWord = RepeatedMessageFilter()
-    /// Bytes of the connections that are gone.
+    /// Traffic totals of this dialler's closed connections.
     private(set) var pastBytesIn: UInt64 = 0
     private(set) var pastBytesOut: UInt64 = 0
     private(set) var lastFailure: String?
@@ -57,7 +57,7 @@ final class Dialler: PeerConnectionOwner {
         self.owner = owner
     }
 
-    /// The line when its handshake is done.
+    /// The current connection, if its handshake has completed.
     var line: PeerConnection? {
         switch state {
         case .up(let connection): connection
@@ -67,7 +67,7 @@ final class Dialler: PeerConnectionOwner {
     var bytesIn: UInt64 { pastBytesIn + (line?.bytesIn ?? 0) }
     var bytesOut: UInt64 { pastBytesOut + (line?.bytesOut ?? 0) }
 
-    /// Dials now unless a line is up or under way. Also for when there is a sign that the peer is back.
+    /// Dials immediately, skipping any backoff, unless already connected or connecting.
     func dial() {
         switch state {
         case .connecting, .up: return
@@ -90,7 +90,7 @@ final class Dialler: PeerConnectionOwner {
         }
     }
 
-    /// Closes the line and forgets it; the owner is not told.
+    /// Closes the connection and stops redialling, without notifying the link.
     func stop() {
         switch state {
         case .stopped: break
@@ -162,7 +162,7 @@ final class Dialler: PeerConnectionOwner {
     }
 }
 
-/// Whether a repeated complaint is worth a line: a new one at most each second, the same one at most each minute.
+/// Rate-limits a log message: a different text at most once a second, the same text at most once a minute.
 struct RepeatedMessageFilter {
     private var reason: String?
     private var at: NIODeadline?

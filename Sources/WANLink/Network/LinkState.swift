@@ -1,40 +1,40 @@
 import NIOCore
 
-/// How the lines to and from one peer are doing.
+/// The status and counters of the connections to and from one peer.
 public struct LinkState: Sendable, Equatable {
     /// Where the peer is dialled, `host:port`.
     public var address: String
-    /// The lines that this node dialled, on which it sends.
+    /// Whether the outgoing connections, on which this node sends, are up.
     public var controlConnected: Bool
     public var bulkConnected: Bool
-    /// The lines that the peer dialled, on which this node receives.
+    /// Whether the incoming connections, on which this node receives, are up.
     public var incomingControlConnected: Bool
     public var incomingBulkConnected: Bool
-    /// Since when both dialled lines are up.
+    /// Since when both outgoing connections, control and bulk, have been up.
     public var connectedSince: NIODeadline?
-    /// Smoothed, of the control line; nil before the first pong.
+    /// The control connection's smoothed round-trip time; nil before the first pong.
     public var roundTrip: Duration?
-    /// All lines, keepalives and headers included, since this node dials the peer.
+    /// Total traffic on all connections with the peer, including keepalives and headers.
     public var bytesIn: UInt64
     public var bytesOut: UInt64
-    /// Handed over and not yet taken by the sockets.
+    /// Bulk bytes accepted for sending but not yet written to a socket.
     public var bulkQueuedBytes: Int
-    /// What the peer lets this node send before it has digested more.
+    /// The remaining flow control credit for sending to the peer.
     public var bulkCreditBytes: Int
-    /// Why the peer takes nothing at all for now; empty when nothing stands in the way.
+    /// Why the peer currently accepts no bulk data; empty if it does.
     public var peerObstacle: String
     /// Bulk sent, before and after the link's compression.
     public var bulk: BulkCounters
-    /// The level of zstd in use; nil when bulk goes as it was handed over.
+    /// The zstd level in use; nil if the link does not compress.
     public var compressionLevel: Int?
-    /// Of the first bulk stream.
+    /// The TCP congestion control of the first bulk stream.
     public var congestion: Congestion?
     /// How many bulk connections there are.
     public var streams: Int
-    /// How often the link came up.
+    /// How many times the link has been established.
     public var connections: Int
     public var droppedControlFrames: UInt64
-    /// Why a line is not up, if one is not.
+    /// The last error of a connection that is down; nil if all are up.
     public var lastFailure: String?
 
     init(_ link: PeerLink, incomingControl: PeerConnection?, incomingBulk: BulkReceiver?) {

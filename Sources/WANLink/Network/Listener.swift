@@ -3,9 +3,9 @@ import ClusterCore
 import Logging
 import NIOCore
 
-/// The accepted side: connections that peers and would-be members opened to this node.
+/// Manages incoming connections from members and joining nodes.
 ///
-/// All state is confined to the loop.
+/// All state is confined to the event loop.
 final class Listener: PeerConnectionOwner {
     private weak var network: PeerNetwork?
     private let logger: Logger
@@ -28,7 +28,7 @@ final class Listener: PeerConnectionOwner {
         tunnels = TunnelServer(network.configuration, on: network.eventLoop)
     }
 
-    /// Puts a connection on a newly accepted channel; throws when there are too many already.
+    /// Sets up the pipeline of an accepted channel. Throws if the connection limit is reached.
     func accept(_ channel: any Channel) throws {
         guard let network, accepted.count - tunnels.count < acceptedMax else {
             fullLimiter.warn(
@@ -46,7 +46,7 @@ final class Listener: PeerConnectionOwner {
             throw error
         }
         accepted[ObjectIdentifier(connection)] = connection
-        // Also for a channel that fails before it is ever active.
+        // Clean up through `closeFuture`, which also completes for a channel that never became active.
         channel.closeFuture.assumeIsolated().whenComplete { [weak self] _ in self?.forget(connection) }
     }
 
@@ -64,12 +64,12 @@ final class Listener: PeerConnectionOwner {
     func controlLine(from peer: NodeNumber) -> PeerConnection? { controlLines[peer] }
     func receiver(from peer: NodeNumber) -> BulkReceiver? { receivers[peer] }
 
-    /// Lets every peer know what it may send now.
+    /// Sends updated flow control credit to every peer.
     func tellCredit() { for receiver in receivers.values { receiver.tellCredit() } }
 
     var connections: [PeerConnection] { Array(accepted.values) }
 
-    /// Closes the lines from a node that no longer is a peer.
+    /// Closes the incoming connections of a removed peer.
     func drop(_ peer: NodeNumber, reason: String) {
         controlLines[peer]?.close(reason: reason)
         receivers.removeValue(forKey: peer)?.abandon(reason: reason)

@@ -2,21 +2,20 @@ import ClusterCore
 import Logging
 import NIOCore
 
-/// The lines to one peer that this node dials: one for control, and the streams of a bulk session.
+/// The outgoing connections to one peer: a control connection and the streams of a bulk session.
 ///
-/// When one stream breaks the session ends: the others are dialled anew with it, and the owner sends again what the peer
-/// does not have.
+/// If one stream breaks, all are redialled as a new session, and the network's delegate resends what the peer lacks.
 ///
-/// All state is confined to the loop.
+/// All state is confined to the event loop.
 final class PeerLink: DiallerOwner, BulkSenderOwner {
     let peer: NodeNumber
     let address: String
     private(set) var droppedControlFrames: UInt64 = 0
-    /// Since when control and bulk can be used.
+    /// Since when both the control connection and the bulk session have been usable.
     private(set) var connectedSince: NIODeadline?
-    /// How often it was connected.
+    /// How many times the link has been established.
     private(set) var connections = 0
-    /// Bytes of accepted connections from this peer that are gone.
+    /// Traffic totals of closed incoming connections from this peer.
     var pastIncoming: (bytesIn: UInt64, bytesOut: UInt64) = (0, 0)
 
     private weak var network: PeerNetwork?
@@ -48,7 +47,7 @@ final class PeerLink: DiallerOwner, BulkSenderOwner {
 
     private var diallers: [Dialler] { (control.map { [$0] } ?? []) + streams }
     var controlLine: PeerConnection? { control?.line }
-    /// The streams that are up.
+    /// The established bulk connections.
     var bulkLines: [PeerConnection] { streams.compactMap(\.line) }
     var isBulkUp: Bool { isBulkReady }
     var lines: [PeerConnection] { diallers.compactMap(\.line) }
@@ -58,7 +57,7 @@ final class PeerLink: DiallerOwner, BulkSenderOwner {
 
     func dial() { for dialler in diallers { dialler.dial() } }
 
-    /// - Returns: whether the link had been connected.
+    /// Closes all outgoing connections and returns whether the link was up.
     func stop() -> Bool {
         for dialler in diallers { dialler.stop() }
         bulk?.close()
@@ -76,7 +75,7 @@ final class PeerLink: DiallerOwner, BulkSenderOwner {
         line.send(.control, [payload])
     }
 
-    // MARK: DiallerOwner
+    // MARK: Dialler callbacks
 
     var security: LinkSecurity? { network?.security }
 
@@ -123,7 +122,7 @@ final class PeerLink: DiallerOwner, BulkSenderOwner {
         network.delegate?.peerNetwork(network, disconnected: peer, reason: reason)
     }
 
-    /// `broken` dials again by itself, after its backoff.
+    /// Starts a new bulk session and redials its streams. `broken` redials automatically after its backoff.
     private func beginNewSession(after broken: Dialler?) {
         session = UInt64.random(in: .min ... .max)
         isBulkReady = false
@@ -139,7 +138,7 @@ final class PeerLink: DiallerOwner, BulkSenderOwner {
         connectedSince = .now()
         connections += 1
         network.delegate?.peerNetwork(network, connected: peer)
-        // The delegate may have ended the link in that call.
+        // The delegate may have closed the link in its `connected` callback.
         if connectedSince != nil { network.delegate?.peerNetwork(network, bulkWritable: peer) }
     }
 

@@ -4,37 +4,37 @@ import NIOCore
 extension PeerNetwork {
     public struct Configuration: Sendable {
         public var bindHost: String
-        /// 0 for any free port.
+        /// The port to listen on; 0 picks a free one.
         public var bindPort: Int
-        /// A line on which nothing was heard for this long is closed; also bounds connecting and the handshake.
+        /// A connection that receives nothing for this long is closed. Also limits connecting and the handshake.
         public var timeout: Duration
         public var controlFrameBytesMax = 1 << 20
         public var bulkFrameBytesMax = 65 << 20
-        /// Unsent bytes a peer beyond which control payloads are dropped.
+        /// The limit on unsent control bytes per peer. Further control payloads are dropped.
         public var controlQueueBytesMax = 4 << 20
-        /// Bytes of bulk payloads that wait for one peer; beyond it none are taken.
+        /// The limit on queued bulk bytes per peer. Further payloads are refused.
         public var bulkQueueBytesMax = 4 << 20
-        /// Bytes that one bulk socket has not taken, beyond which it gets no more.
+        /// The limit on unsent bytes per bulk connection.
         public var bulkLineBytesMax = 256 << 10
-        /// Bulk that a peer may have under way to this node and not yet digested by it.
+        /// The flow control window: how many bulk bytes from one peer may be in flight or unprocessed.
         public var windowBytes = 16 << 20
-        /// Connections that carry bulk to one peer.
+        /// The number of parallel bulk connections per peer.
         public var streams = 1
         /// Whether bulk for distant peers is compressed with zstd, if they can decompress it.
         public var compresses = true
-        /// Distant is a peer with at least this round trip: nearer ones are sent what lies in the log, as it lies there. Zero
-        /// makes all of them distant, even before a round trip is known.
+        /// The round-trip time from which bulk data is compressed. Nearer peers get batches as stored in the log. Zero
+        /// always compresses, even before the first measurement.
         public var compressFromRoundTrip: Duration = .milliseconds(1)
-        /// The congestion control to ask for on every connection; nil leaves the host's.
+        /// The TCP congestion control algorithm for all connections; nil keeps the system default.
         public var congestion: String?
         public var payloads: any BulkPayloads = OpaquePayloads()
-        /// Accepted connections of all kinds, handshake done or not.
+        /// The limit on incoming connections, including those still in the handshake.
         public var acceptedConnectionsMax = 512
-        /// Tunnels to this node's database, which do not count above.
+        /// The limit on tunnels to this node's database. They do not count towards `acceptedConnectionsMax`.
         public var tunnelsMax = 2_000
-        /// Warnings about callers that are no peer's are one line of a kind in this time, with the number of the others.
+        /// Each kind of warning about unknown callers is logged once per interval, with a count of those suppressed.
         public var warningInterval: TimeAmount = .seconds(10)
-        /// nil: without TLS.
+        /// The TLS settings for peer connections; nil disables TLS.
         public var security: LinkSecurity?
         public var logger: Logger
 
@@ -55,7 +55,7 @@ extension PeerNetwork {
         var limits: PeerConnection.Limits {
             PeerConnection.Limits(
                 timeout: TimeAmount(timeout), controlFrameBytesMax: controlFrameBytesMax,
-                // Room for the header, and for what can't be compressed.
+                // The extra MiB allows for the frame header and for incompressible data.
                 bulkFrameBytesMax: bulkFrameBytesMax + (1 << 20), controlQueueBytesMax: controlQueueBytesMax,
                 bulkLineBytesMax: bulkLineBytesMax, congestion: congestion)
         }

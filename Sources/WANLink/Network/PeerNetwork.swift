@@ -3,10 +3,10 @@ import Logging
 import NIOCore
 import NIOPosix
 
-/// This node's lines to the other members. It carries opaque payloads, on a control connection and a bulk session a peer
-/// and direction: messages go out on the connections that this node dialled and come in on those it accepted.
+/// The transport between cluster members. It carries opaque payloads on one control connection and one bulk session per
+/// peer and direction: a node sends on the connections that it dialled, and receives on those that it accepted.
 ///
-/// Bound to one event loop: all methods but ``start(_:identity:on:delegate:)`` and ``close()`` must be called on it,
+/// Bound to one event loop: all methods except ``start(_:identity:on:delegate:)`` and ``close()`` must be called on it,
 /// and the delegate is called on it. `@unchecked Sendable` because all mutable state is confined to that loop.
 public final class PeerNetwork: @unchecked Sendable {
     public let eventLoop: any EventLoop
@@ -20,10 +20,10 @@ public final class PeerNetwork: @unchecked Sendable {
     private var links: [NodeNumber: PeerLink] = [:]
     private var requests: [ObjectIdentifier: OutgoingRequest] = [:]
     private var isClosed = false
-    /// See ``setBulk(heldBytes:obstacle:)``.
+    /// The local backlog that reduces the peers' credit; see ``setBulk(heldBytes:obstacle:)``.
     private(set) var bulkHeldBytes = 0
     private(set) var bulkObstacle: String?
-    /// nil: without TLS.
+    /// The current TLS settings; nil if TLS is disabled.
     var security: LinkSecurity?
     public var isSecured: Bool { configuration.security != nil }
     var allowsEnrolment = false
@@ -74,13 +74,13 @@ public final class PeerNetwork: @unchecked Sendable {
         .flatMapErrorThrowing { throw PeerNetworkError.cannotBind(address, $0) }
     }
 
-    /// Without a delegate this node can already ask others, and refuses whatever they ask.
+    /// Sets the delegate. Until then the node can send requests, but refuses incoming ones.
     public func setDelegate(_ delegate: any PeerNetworkDelegate) {
         eventLoop.assertInEventLoop()
         if !isClosed { self.delegate = delegate }
     }
 
-    /// What callers are told while there is no delegate.
+    /// The refusal message for callers while the network has no delegate.
     var unavailableReason: String { isClosed ? "this node is shutting down" : "this node is still starting" }
 
     /// Why a member may not connect; nil when it may.
@@ -91,7 +91,7 @@ public final class PeerNetwork: @unchecked Sendable {
 
     // MARK: Membership
 
-    /// Tells the peers' side who this node is, once it has joined. A changed identity drops every line and dials anew.
+    /// Sets the identity used in handshakes, once the node has joined. Changing it closes and redials all connections.
     public func setIdentity(_ identity: PeerIdentity) {
         eventLoop.assertInEventLoop()
         guard identity != self.identity else { return }
@@ -101,9 +101,8 @@ public final class PeerNetwork: @unchecked Sendable {
         for link in links.values { link.dial() }
     }
 
-    /// Starts and stops dialling so that exactly `peers` are dialled: number to `host:port`. This node itself is left
-    /// out. Lines to and from a node that was a peer and no longer is are closed; a new address is dialled in the place
-    /// of the old one.
+    /// Sets the peers to connect to, as `host:port` by member number, ignoring this node. Connections with removed
+    /// peers are closed, and a changed address is redialled.
     public func setPeers(_ peers: [NodeNumber: String]) {
         eventLoop.assertInEventLoop()
         guard !isClosed else { return }
@@ -133,7 +132,7 @@ public final class PeerNetwork: @unchecked Sendable {
 
     // MARK: Sending
 
-    /// Sends at once; dropped when there is no line or its queue is full.
+    /// Sends a control payload immediately, or drops it if the connection is down or its queue is full.
     ///
     /// - Precondition: `payload` is at most ``Configuration/controlFrameBytesMax`` long.
     public func sendControl(_ payload: ByteBuffer, to peer: NodeNumber) {
@@ -156,16 +155,17 @@ public final class PeerNetwork: @unchecked Sendable {
 
     public func sendBulk(_ payload: ByteBuffer, to peer: NodeNumber) -> Bool { sendBulk([payload], to: peer) }
 
-    /// How many bytes may be handed over now; 0 when there is no bulk session, its queue is full, or the peer's credit is
-    /// used up. The delegate's `bulkWritable` tells when there is room again.
+    /// How many bulk bytes can be sent to `peer`; 0 without a session, queue space or credit. The delegate's
+    /// `bulkWritable` reports new capacity.
     public func bulkCapacity(to peer: NodeNumber) -> Int {
         eventLoop.assertInEventLoop()
         return links[peer]?.bulk?.capacity ?? 0
     }
 
-    /// What this node holds of the bulk it was given, for example until its disk has it: that much less is let in.
+    /// Reports how many received bulk bytes this node still holds, for example until they are on disk. The peers'
+    /// credit shrinks accordingly.
     ///
-    /// - Parameter obstacle: Why nothing more can be taken at all; the senders are told.
+    /// - Parameter obstacle: If set, no more credit is granted, and the senders receive this reason.
     public func setBulk(heldBytes: Int, obstacle: String? = nil) {
         eventLoop.assertInEventLoop()
         guard heldBytes != bulkHeldBytes || obstacle != bulkObstacle else { return }
@@ -174,7 +174,7 @@ public final class PeerNetwork: @unchecked Sendable {
         listener.tellCredit()
     }
 
-    /// nil for a node that is not a peer.
+    /// The status of the link to `peer`; nil if it is not a peer.
     public func linkState(of peer: NodeNumber) -> LinkState? {
         eventLoop.assertInEventLoop()
         guard let link = links[peer] else { return nil }
@@ -184,9 +184,9 @@ public final class PeerNetwork: @unchecked Sendable {
 
     // MARK: Requests
 
-    /// Asks the node at `address` (`host:port`), on a connection of its own. Works before this node has an identity.
+    /// Sends a request to `address` (`host:port`) on a new connection. Works before this node has an identity.
     ///
-    /// - Returns: the answer, or a ``PeerNetworkError``; code `refused` carries the other side's reason.
+    /// - Returns: The response, or a ``PeerNetworkError``. Code `refused` carries the other node's reason.
     public func request(_ payload: ByteBuffer, address: String, timeout: Duration) -> EventLoopFuture<ByteBuffer> {
         eventLoop.assertInEventLoop()
         let failure: PeerNetworkError
@@ -220,9 +220,9 @@ public final class PeerNetwork: @unchecked Sendable {
         return promise.futureResult
     }
 
-    // MARK: The end
+    // MARK: Shutdown
 
-    /// Closes the listener and every line. May be called from any thread, and more than once.
+    /// Closes the listener and all connections. Thread-safe and idempotent.
     public func close() -> EventLoopFuture<Void> {
         eventLoop.flatSubmit { self.closeOnLoop() }
     }
@@ -239,7 +239,7 @@ public final class PeerNetwork: @unchecked Sendable {
         return server.closeFuture
     }
 
-    /// Every connection with TLS that is there now.
+    /// All open connections that use TLS.
     var secureConnections: [PeerConnection] {
         (listener.connections + links.values.flatMap(\.lines)).filter { $0.secured != nil }
     }
@@ -251,15 +251,15 @@ public final class PeerNetwork: @unchecked Sendable {
         listener.controlLine(from: peer) != nil || listener.receiver(from: peer)?.isConnected == true
     }
 
-    /// Where a peer is dialled; nil when it is none, or its address makes no sense.
+    /// The address at which `peer` is dialled; nil for an unknown peer or an invalid address.
     func peerAddress(of peer: NodeNumber) -> PeerAddress? { links[peer].flatMap { PeerAddress($0.address) } }
 
     // MARK: For the listener
 
-    /// A peer connected: dial it now if the dialler is waiting for its next try.
+    /// Skips the reconnect backoff for a peer that has just connected to this node.
     func peerIsBack(_ peer: NodeNumber) { links[peer]?.dial() }
 
-    /// Keeps the counters of an accepted connection that is gone.
+    /// Adds the traffic of a closed incoming connection to its link's totals.
     func addPast(_ connection: PeerConnection, from peer: NodeNumber) {
         links[peer]?.pastIncoming.bytesIn += connection.bytesIn
         links[peer]?.pastIncoming.bytesOut += connection.bytesOut

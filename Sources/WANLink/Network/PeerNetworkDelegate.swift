@@ -1,63 +1,64 @@
 import ClusterCore
 import NIOCore
 
-/// What a ``PeerNetwork`` tells its owner. Every call comes on the network's event loop.
+/// Callbacks from a ``PeerNetwork``, all on its event loop.
 ///
-/// The network keeps its delegate until ``PeerNetwork/close()`` is done. Until it has one, callers are told that this node is starting.
+/// The network retains its delegate until ``PeerNetwork/close()`` completes. Without one it refuses callers as still
+/// starting.
 public protocol PeerNetworkDelegate: AnyObject, Sendable {
     func peerNetwork(_ network: PeerNetwork, control payload: ByteBuffer, from peer: NodeNumber)
 
-    /// `payload` is a slice of the read buffer where it came in one read; copy it to keep a little of it for long.
+    /// Delivers a bulk payload. It may be a slice of a large read buffer, so copy small parts that are kept for long.
     func peerNetwork(_ network: PeerNetwork, bulk payload: ByteBuffer, from peer: NodeNumber)
 
-    /// Both lines to the peer, control and bulk, are up.
+    /// The control connection and the bulk session to the peer are both up.
     func peerNetwork(_ network: PeerNetwork, connected peer: NodeNumber)
 
-    /// One of the two lines to a connected peer is gone: what was handed over and not acknowledged by the peer may be
-    /// lost. Control payloads still go through when it was only the bulk line.
+    /// The control connection or bulk session to a connected peer broke, so unacknowledged payloads may be lost.
+    /// Control payloads still flow if only the bulk session broke.
     func peerNetwork(_ network: PeerNetwork, disconnected peer: NodeNumber, reason: String)
 
-    /// All lines to and from the peer are closed, and nothing listens at its address: its process has ended, or a firewall makes
-    /// it look so. Called again with every attempt to reach it.
+    /// All connections with the peer are closed and its port refuses new ones: its process has exited, or a firewall
+    /// rejects them. Called again after each failed dial.
     func peerNetwork(_ network: PeerNetwork, processEnded peer: NodeNumber)
 
-    /// More than half of the peer's bulk queue is free again; also called when its bulk line comes up.
+    /// More than half of the peer's bulk queue is free again. Also called when the link comes up.
     func peerNetwork(_ network: PeerNetwork, bulkWritable peer: NodeNumber)
 
-    /// Whether a caller of this cluster may connect for control or bulk. Its cluster id and its idea of who this node
-    /// is have been checked; its number and id are as it says.
+    /// Authorizes a connection from a member. The hello's cluster id and target have been checked; its number and id
+    /// are the caller's claims.
     ///
-    /// - Returns: nil for welcome, else the reason for refusal, which both sides log.
+    /// - Returns: nil to accept, or the reason for refusal, which both sides log.
     func peerNetwork(_ network: PeerNetwork, authorize hello: PeerHello) -> String?
 
-    /// The `node.id` of a member, if it is known: the node that answers there must show a certificate of that name.
+    /// The `node.id` of a member, if known. Its TLS certificate must carry that name.
     func peerNetwork(_ network: PeerNetwork, idOf peer: NodeNumber) -> String?
 
-    /// Where a member finds this node's database or API, as its purpose says. The caller has been authorized before.
+    /// The local endpoint, database or HTTP API, to which an authorized member's tunnel should connect.
     func peerNetwork(_ network: PeerNetwork, tunnelFor hello: PeerHello) -> TunnelTarget
 
-    /// A member wants a copy of this node's database. The caller has been authorized before.
+    /// Opens a stream with a copy of this node's database for an authorized member.
     func peerNetwork(_ network: PeerNetwork, copyFor hello: PeerHello) -> CopyStream
 
-    /// A request from a node that need not belong to the cluster. A failure's description is sent as the refusal.
+    /// Answers a request from a node that need not be a member. A failure's description is sent as the refusal.
     ///
-    /// - Parameter hello: who asks. Number and id are as it says; with TLS its ``PeerHello/certificate`` is verified, and
-    ///   nil for a caller that has none yet.
+    /// - Parameter hello: The caller. Its number and id are claims. With TLS, ``PeerHello/certificate`` is verified, or
+    ///   nil if the caller has none yet.
     func peerNetwork(_ network: PeerNetwork, request: ByteBuffer, from hello: PeerHello) -> EventLoopFuture<ByteBuffer>
 }
 
-/// What a member that asks for this node's database or API gets.
+/// The local endpoint of a tunnel to this node's database or HTTP API.
 public enum TunnelTarget: Sendable, Equatable {
     case database(PeerAddress)
     case socketFile(String)
-    /// With the reason, which both sides log.
+    /// The tunnel is refused. Both sides log the reason.
     case refused(String)
 }
 
-/// What a member that asks for a copy of this node's database gets.
+/// The answer to a member's request for a copy of this node's database.
 public enum CopyStream: Sendable, Equatable {
-    /// A connected socket, which now belongs to the network: what the member says comes out there, and back.
+    /// A connected socket to the copy's sender. The network takes ownership and relays bytes in both directions.
     case socket(CInt)
-    /// With the reason, which both sides log.
+    /// The copy is refused. Both sides log the reason.
     case refused(String)
 }

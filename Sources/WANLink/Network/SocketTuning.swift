@@ -8,24 +8,24 @@ import NIOCore
     import Darwin
 #endif
 
-/// The congestion control of a connection.
+/// The TCP congestion control algorithm in effect on a connection.
 public struct Congestion: Sendable, Equatable {
-    /// As the kernel names it.
+    /// The kernel's name for the algorithm, such as `bbr`.
     public var name: String
-    /// Why the wanted one could not be had; nil when it could, or none was asked for.
+    /// Why the configured algorithm could not be set; nil if it was set, or none is configured.
     public var refusal: String?
 }
 
-/// How the links' sockets are set up.
+/// Socket options for peer connections.
 enum SocketTuning {
     /// Large reads, so that a batch mostly comes in one and can be passed on as a slice of it.
     static let readBuffers = AdaptiveRecvByteBufferAllocator(minimum: 4_096, initial: 65_536, maximum: 512 << 10)
 
-    /// What the kernel may hold unsent: the rest stays here, where it is counted, and can be left unsent when the
-    /// connection breaks.
+    /// `TCP_NOTSENT_LOWAT` for bulk sockets. Further data stays in user space, where it is counted and can be discarded
+    /// if the connection breaks.
     private static let unsentBytesMax = 256 << 10
 
-    /// On the loop, for a connected channel.
+    /// Sets the TCP options of a connected channel and returns its congestion control. Call it on the event loop.
     static func tune(_ channel: any Channel, _ limits: PeerConnection.Limits, sendsBulk: Bool) -> Congestion? {
         #if os(Linux)
             guard let provider = channel as? any SocketOptionProvider else { return nil }
@@ -43,13 +43,13 @@ enum SocketTuning {
     }
 
     #if os(Linux)
-        /// By number: glibc's headers lag behind the kernel's.
+        /// `TCP_CONGESTION` and `TCP_NOTSENT_LOWAT` as numbers, because glibc's headers lag behind the kernel's.
         private enum SocketOption {
             static let congestion: CInt = 13
             static let unsentLow: CInt = 25
         }
 
-        /// - Returns: the error's number; nil when it was set.
+        /// Sets a TCP socket option. Returns the errno on failure, otherwise nil.
         @discardableResult
         private static func set<Value: Sendable>(
             _ provider: any SocketOptionProvider, _ option: CInt, _ value: Value
@@ -81,7 +81,7 @@ enum SocketTuning {
     #endif
 }
 
-/// TCP_CA_NAME_MAX bytes, with zeros after the name.
+/// The value of the `TCP_CONGESTION` socket option: a name, zero-padded to `TCP_CA_NAME_MAX` bytes.
 private struct CongestionName: Sendable {
     private var bytes: (UInt64, UInt64) = (0, 0)
 

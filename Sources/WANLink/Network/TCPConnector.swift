@@ -10,22 +10,20 @@ import NIOPosix
 
 /// Opens TCP connections and explains, in an operator's words, why one could not be opened.
 enum TCPConnector {
-    /// Why there is no connection.
+    /// Why a connection attempt failed.
     struct Failure {
         let reason: String
-        /// The host answered that nothing listens there.
+        /// Whether the attempt failed with ECONNREFUSED.
         var isRefused = false
     }
 
-    /// Puts TLS on a dialled channel, before the connection is added.
+    /// Adds TLS to an outgoing channel's pipeline, before the ``PeerConnection`` handler.
     typealias Protection = (any Channel, PeerConnection) throws -> Void
 
-    /// Connects and puts `connection` on the new channel. On the loop, before and after.
+    /// Connects and adds `connection` to the new channel. The call and its callbacks run on the event loop.
     ///
-    /// - Parameters:
-    ///   - extend: adds what comes behind the connection.
-    ///   - failed: called with the reason when there is no connection; otherwise the connection's owner hears
-    ///     of it.
+    /// - Parameter extend: Adds handlers after `connection`.
+    /// - Parameter failed: Called if connecting fails. Success is reported to the connection's owner.
     static func connect(
         _ connection: PeerConnection, to address: PeerAddress, on eventLoop: any EventLoop, timeout: TimeAmount,
         protect: Protection?, extend: @escaping (any Channel) throws -> Void = { _ in },
@@ -35,7 +33,7 @@ enum TCPConnector {
             .connectTimeout(timeout)
             .channelOption(.tcpOption(.tcp_nodelay), value: 1)
             .channelOption(.recvAllocator, value: SocketTuning.readBuffers)
-        // The handler goes on afterwards: for a name with several addresses NIO initialises several channels.
+        // Add handlers only after connecting: for a host with several addresses, NIO initialises several channels.
         opened(bootstrap, address).assumeIsolated().whenComplete { result in
             switch result {
             case .failure(let error):

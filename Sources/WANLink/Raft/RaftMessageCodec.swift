@@ -1,7 +1,7 @@
 import ClusterCore
 import NIOCore
 
-/// Why bytes from a peer are no Raft message.
+/// Why a Raft message from a peer could not be decoded.
 public enum RaftMessageError: Error, Hashable, CustomStringConvertible {
     case truncated(reading: String)
     case unknownVersion(UInt8)
@@ -24,11 +24,11 @@ public enum RaftMessageError: Error, Hashable, CustomStringConvertible {
     }
 }
 
-/// Raft's messages as bytes. Integers in network order; first a version byte and a kind byte, then the fields in the
-/// order of the types in ClusterCore.
+/// The wire format of Raft messages: a version byte, a kind byte, then the fields in declaration order, with integers
+/// in network order.
 ///
-/// An append carries its batches as the bytes that lie in the log, each behind its length as u32; what they say of
-/// themselves is read from them and not repeated.
+/// An append carries its batches as stored in the log, each with a u32 length prefix. Their headers' fields are not
+/// repeated.
 public enum RaftMessageCodec {
     static let version: UInt8 = 1
     public static let batchesMax: UInt32 = 4096
@@ -37,17 +37,16 @@ public enum RaftMessageCodec {
         case voteRequest = 1, voteReply, append, appendReply, heartbeat, heartbeatReply, timeoutNow, passedOn, standby
     }
 
-    /// What a message said, and the batches that came with it.
+    /// A decoded Raft message and the encoded batches attached to it.
     public struct Decoded: Sendable {
-        /// Of an append, `batches` is empty: the receiver fills it from the bytes.
+        /// The message. In an append, `batches` is empty until the receiver parses the attached batches.
         public var message: RaftMessage
         public var batches: [ByteBuffer]
     }
 
     // MARK: Writing
 
-    /// - Parameter message: Of an append only the head is written; its batches go beside it with
-    ///   ``encodeAppend(_:batches:)``.
+    /// Encodes a Raft message without batches. Use ``encodeAppend(_:batches:)`` to attach them.
     public static func encode(_ message: RaftMessage) -> ByteBuffer {
         var buffer = ByteBuffer()
         buffer.reserveCapacity(64)
@@ -62,7 +61,7 @@ public enum RaftMessageCodec {
             buffer.writeKind(.voteReply)
             buffer.writeMultipleIntegers(
                 reply.term.rawValue, reply.round.rawValue, UInt8(reply.isPreVote ? 1 : 0), reply.refusal?.rawValue ?? 0)
-            // Only when it is set, so that members of the release before understand nearly every vote.
+            // The flag is sent only when set, so that older releases can decode nearly every vote.
             if reply.overtakesLease { buffer.writeInteger(UInt8(1)) }
         case .append(let append):
             writeHead(of: append, batches: 0, to: &buffer)
@@ -87,7 +86,7 @@ public enum RaftMessageCodec {
             buffer.writeMultipleIntegers(
                 reply.term.rawValue, reply.sentAt.nanoseconds, reply.durable.rawValue, reply.received.rawValue,
                 UInt8(reply.mayLead ? 1 : 0))
-            // Leaders of the release before do not expect it.
+            // The clock is optional because leaders of older releases do not expect it.
             if let clock = reply.clock { buffer.writeInteger(clock.nanoseconds) }
         case .standby(let message):
             buffer.writeKind(.standby)
@@ -106,12 +105,12 @@ public enum RaftMessageCodec {
         return buffer
     }
 
-    /// An append with its batches, in parts that are sent one after the other without being copied together.
+    /// Encodes an append and its batches as separate buffers, so that the batches are sent without copying.
     public static func encodeAppend(_ request: AppendRequest, batches: [ByteBuffer]) -> [ByteBuffer] {
         encodeAppend(request.head, batches: batches.map { [$0] })
     }
 
-    /// The same from a message's head alone; a batch may be in several parts.
+    /// Encodes an append whose batches may each consist of several buffers.
     public static func encodeAppend(_ request: AppendEntries, batches: [[ByteBuffer]]) -> [ByteBuffer] {
         var head = ByteBuffer()
         head.reserveCapacity(64)
@@ -216,13 +215,13 @@ extension ByteBuffer {
     fileprivate mutating func instant(_ field: String) throws(RaftMessageError) -> Instant {
         Instant(nanoseconds: try number(field))
     }
-    /// One that is sent only when it is set.
+    /// Reads a trailing flag that is sent only when true.
     fileprivate mutating func lastFlag(_ field: String) throws(RaftMessageError) -> Bool {
         guard readableBytes > 0 else { return false }
         guard try flag(field) else { throw .unknownValue(field: field, 0) }
         return true
     }
-    /// One that the release before does not send.
+    /// Reads a trailing timestamp that older releases omit.
     fileprivate mutating func lastInstant(_ field: String) throws(RaftMessageError) -> Instant? {
         readableBytes > 0 ? try instant(field) : nil
     }

@@ -4,7 +4,7 @@ import FoundationEssentials
 
 /// The cluster's own certificate authority: its certificate and the key that signs the nodes' certificates. ECDSA on P-256.
 public struct CertificateAuthority: Sendable {
-    /// Certificates begin this much before they are made, so that a node whose clock is a little behind takes them.
+    /// How far new certificates are backdated, so that a node whose clock is slightly behind accepts them.
     public static let backdatedBySeconds: TimeInterval = 300
     public static let authorityDays = 3_650
     public static let nodeDays = 365
@@ -17,14 +17,14 @@ public struct CertificateAuthority: Sendable {
         self.key = key
     }
 
-    /// Makes a new one.
+    /// Creates a CA with a new key.
     ///
-    /// - Parameter cluster: the cluster's name, for people; may be empty.
+    /// - Parameter cluster: The cluster name shown in the certificate's subject; may be empty.
     public static func make(
         cluster: String, days: Int = authorityDays, now: Date = Date()
     ) throws(SecurityError) -> CertificateAuthority {
         let key = PrivateKey()
-        // Two clusters may have one name; the tag tells their authorities apart.
+        // Two clusters may have the same name, so a key digest makes the CA's subject unique.
         let tag = Digest.sha256(key.publicKey.der).prefix(4).map { $0 }.hex
         let draft = CertificateDraft(
             organization: cluster.isEmpty ? "wolfscale" : String(cluster.prefix(64)), commonName: "WolfScale CA \(tag)",
@@ -33,7 +33,7 @@ public struct CertificateAuthority: Sendable {
         return CertificateAuthority(certificate: try sign(draft, key, for: key.publicKey), key: key)
     }
 
-    /// Makes a certificate that nobody but its own key has signed, as MariaDB makes one for itself. Clients that trust a server by the
+    /// Creates a self-signed certificate like the one that MariaDB generates. Clients that verify a server through the
     /// account's password accept no other kind.
     public static func selfSigned(
         name: String, days: Int = authorityDays, now: Date = Date()
@@ -53,9 +53,9 @@ public struct CertificateAuthority: Sendable {
         }
     }
 
-    /// Reads an authority from its files' texts.
+    /// Loads a CA from its PEM certificate and key.
     ///
-    /// - Parameter certificatePEM: may hold several certificates; the one that belongs to the key is taken.
+    /// - Parameter certificatePEM: May hold several certificates; the one that matches the key is used.
     public init(certificatePEM: String, keyPEM: String) throws(SecurityError) {
         let certificates = try PEM.certificates(certificatePEM)
         let key = try PEM.privateKey(keyPEM)
@@ -80,7 +80,7 @@ public struct CertificateAuthority: Sendable {
         return (try sign(key.publicKey, node: node, hosts: hosts, days: days, now: now).pem, key.pem)
     }
 
-    /// Signs what a node asks for in a request that it made itself; only name, hosts and key are taken from it.
+    /// Issues a certificate for a node's signing request. Only the name, hosts and public key are copied from it.
     public func issue(
         _ request: CertificateRequest, days: Int = nodeDays, now: Date = Date()
     ) throws(SecurityError) -> String {

@@ -1,10 +1,10 @@
 import FoundationEssentials
 
-/// Whether the name that a node gives itself is the one of its certificate. TLS has verified the certificate before.
+/// Checks that the node id in a handshake matches the peer's certificate, whose chain TLS has already verified.
 enum CertificateCheck {
-    /// What the accepting side has against a hello; nil for nothing.
+    /// The reason to reject an incoming connection's certificate; nil if it is acceptable.
     ///
-    /// A request may come without a certificate: whoever answers it decides what it may ask.
+    /// A request connection may lack a certificate: the request's handler then decides what is allowed.
     static func objection(to hello: PeerHello, now: Date = Date()) -> String? {
         guard let certificate = hello.certificate else {
             return hello.purpose == .request ? nil : "no certificate was shown"
@@ -15,9 +15,9 @@ enum CertificateCheck {
         return name == hello.id ? nil : "the certificate is \(name)'s, not \(hello.id)'s"
     }
 
-    /// What the dialling side has against a welcome.
+    /// The reason to reject a dialled peer's certificate; nil if it is acceptable.
     ///
-    /// - Parameter wanted: the `node.id` of the member that was dialled, if it is known.
+    /// - Parameter wanted: The `node.id` of the dialled member, if known.
     static func objection(
         to welcome: Welcome, certificate: CertificateDetails?, wanted: String?, now: Date = Date()
     ) -> String? {

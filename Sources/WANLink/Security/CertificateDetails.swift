@@ -2,16 +2,16 @@ import ClusterCore
 import Cryptography
 import FoundationEssentials
 
-/// What people and checks want to know of a certificate.
+/// The fields of an X.509 certificate that are displayed or validated.
 public struct CertificateDetails: Sendable, Hashable {
     /// The node's name; nil for an authority, and for a certificate that names no node.
     public var name: String?
-    /// As RFC 4514 writes it.
+    /// The subject's distinguished name, in RFC 4514 form.
     public var subject: String
     public var issuer: String
-    /// In hexadecimal.
+    /// The serial number, in hexadecimal.
     public var serial: String
-    /// Hosts and URIs.
+    /// The subject alternative names: hosts and URIs.
     public var alternativeNames: [String]
     public var notBefore: Date
     public var notAfter: Date
@@ -33,12 +33,12 @@ public struct CertificateDetails: Sendable, Hashable {
         fingerprint = certificate.fingerprint
     }
 
-    /// All certificates of a file, in its order.
+    /// Parses all certificates in PEM text, in order.
     public static func all(inPEM text: String) throws(SecurityError) -> [CertificateDetails] {
         try PEM.certificates(text).map(CertificateDetails.init)
     }
 
-    /// Why it is not valid at `now`; nil when it is.
+    /// An error if the certificate is expired or not yet valid at `now`; otherwise nil.
     public func validityProblem(at now: Date) -> SecurityError? {
         if now > notAfter {
             return SecurityError(.expired, "the certificate \(label) expired on \(notAfter.utc)")
@@ -51,10 +51,10 @@ public struct CertificateDetails: Sendable, Hashable {
         return nil
     }
 
-    /// Whole days until it ends, rounded down; negative when it has.
+    /// Whole days until the certificate expires, rounded down; negative after expiry.
     public func daysLeft(at now: Date) -> Int { Int((notAfter.timeIntervalSince(now) / 86_400).rounded(.down)) }
 
-    /// When it was made: ours begin a little earlier, for clocks that are behind.
+    /// When the certificate was issued, assuming that it was backdated as the cluster's CA does.
     public var issuedAt: Date { notBefore.addingTimeInterval(CertificateAuthority.backdatedBySeconds) }
 
     /// The host names and addresses among ``alternativeNames``.
@@ -63,17 +63,17 @@ public struct CertificateDetails: Sendable, Hashable {
     /// Whether a certificate can name this host.
     public static func isHost(_ text: String) -> Bool { CertificateName.general(text) != nil }
 
-    /// For messages.
+    /// Identifies the certificate in messages, by node name or subject.
     public var label: String { name.map { "of \($0)" } ?? "\"\(subject)\"" }
 }
 
 extension Certificate {
-    /// SHA-256 of its DER form.
+    /// The SHA-256 of the certificate's DER encoding.
     var fingerprint: [UInt8] { Digest.sha256(der) }
 }
 
 extension Date {
-    /// `2027-11-23 08:50:29 UTC`
+    /// The date formatted like `2027-11-23 08:50:29 UTC`.
     var utc: String {
         let text = formatted(Date.ISO8601FormatStyle(dateTimeSeparator: .space, timeZone: .gmt))
         return text.hasSuffix("Z") ? text.dropLast() + " UTC" : text

@@ -2,12 +2,12 @@ import ClusterCore
 import Cryptography
 import FoundationEssentials
 
-/// What a node's certificate calls the node: `wolfscale:node:ID` among its alternative names, or, for one that was made
-/// with other tools, its only common name, or else its first DNS name.
+/// Finds the node id in a certificate: the alternative name `wolfscale:node:ID`, or for certificates from other tools,
+/// the only common name or else the first DNS name.
 enum CertificateName {
     static let uriPrefix = "wolfscale:node:"
 
-    /// nil when the certificate names no node, or more than one.
+    /// The node id in `certificate`; nil if it names no node or several.
     static func of(_ certificate: Certificate) -> String? {
         let uris = certificate.alternativeNames.compactMap { name -> String? in
             guard case .uri(let uri) = name, uri.hasPrefix(uriPrefix) else { return nil }
@@ -19,7 +19,7 @@ enum CertificateName {
         return name.flatMap { isNodeID($0) ? $0 : nil }
     }
 
-    /// As `node.id` in the configuration: 1 to 64 letters, digits, hyphens, underscores and dots.
+    /// Whether `id` is a valid `node.id`: 1 to 64 letters, digits, hyphens, underscores and dots.
     static func isNodeID(_ id: String) -> Bool {
         id.utf8.count <= 64 && !id.isEmpty && id != "." && id != ".."
             && id.utf8.allSatisfy { byte in
@@ -46,7 +46,7 @@ enum CertificateName {
         return isName ? .dns(host) : nil
     }
 
-    /// As text, for people.
+    /// Formats a subject alternative name for display.
     static func text(_ name: AlternativeName) -> String {
         switch name {
         case .dns(let host): host

@@ -3,7 +3,7 @@ import FoundationEssentials
 
 /// A signing request (PKCS #10) of a node: the name, the hosts and the public key that its certificate shall have.
 public struct CertificateRequest: Sendable {
-    /// Longer ones are refused before they are looked at.
+    /// Signing requests larger than this are rejected before parsing.
     public static let bytesMax = 8 << 10
     public static let hostsMax = 64
 
@@ -11,7 +11,7 @@ public struct CertificateRequest: Sendable {
     public let hosts: [String]
     let publicKey: PublicKey
 
-    /// Makes a request, signed with the node's key.
+    /// Creates a PEM signing request, signed with the node's key.
     public static func make(node: String, hosts: [String], keyPEM: String) throws(SecurityError) -> String {
         let key = try PEM.privateKey(keyPEM)
         let names = CertificateName.alternatives(node: node, hosts: hosts)
@@ -20,10 +20,10 @@ public struct CertificateRequest: Sendable {
         }
     }
 
-    /// A new node's key.
+    /// Generates a private key for a node, as PEM.
     public static func makeKey() -> String { PrivateKey().pem }
 
-    /// Reads and checks a request of somebody unknown: its length, its signature, and what it asks for.
+    /// Parses an untrusted signing request and validates its size, key type, signature and names.
     public init(pem: String) throws(SecurityError) {
         guard pem.utf8.count <= Self.bytesMax else {
             throw SecurityError(.badRequest, "the signing request is longer than \(Self.bytesMax) bytes")
@@ -54,6 +54,6 @@ public struct CertificateRequest: Sendable {
         publicKey = request.publicKey
     }
 
-    /// Tells one key from another.
+    /// The SHA-256 of the request's public key.
     public var keyDigest: [UInt8] { Digest.sha256(publicKey.der) }
 }

@@ -1,19 +1,19 @@
 import NIOCore
 
-/// Bounds what callers can take of the listener before they are known: connections that are not yet a member's line.
+/// Limits incoming connections that are not yet authenticated as members.
 ///
-/// When there are too many, the oldest of the host that has most of them goes, so that a flood from some hosts drives out
-/// its own and a member that comes back finds room. Members' lines do not count.
+/// At the limit it evicts the oldest connection of the host that has the most, so that a flood displaces itself and
+/// members can still reconnect.
 struct ConnectionLimiter {
     enum Verdict: Equatable {
         case admit(evicting: ObjectIdentifier?)
-        /// The host connects too often: a handshake costs the loop that everything else runs on.
+        /// The host exceeds its connection rate. Handshakes use CPU on the event loop that also handles commits.
         case refuse
     }
 
     let connectionsMax: Int
     let perHostAndSecondMax: Int
-    /// Oldest first.
+    /// The unauthenticated connections, oldest first.
     private var waiting: [(id: ObjectIdentifier, host: String)] = []
     private var arrivals: [String: Int] = [:]
     private var second = NIODeadline.uptimeNanoseconds(0)
@@ -38,7 +38,7 @@ struct ConnectionLimiter {
         return .admit(evicting: evicted)
     }
 
-    /// It is a member's line now, or gone.
+    /// Stops counting a connection that has authenticated as a member or has closed.
     mutating func leave(_ id: ObjectIdentifier) { waiting.removeAll { $0.id == id } }
 
     private func victim() -> Int? {

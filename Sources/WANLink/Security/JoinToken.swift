@@ -2,11 +2,11 @@ import ClusterCore
 import Cryptography
 import FoundationEssentials
 
-/// What lets one new node in: it names the cluster's authority, so that the new node knows whom it talks to, and carries a
-/// secret, so that the cluster knows the new node. Both ends keep it off the disk; the issuer keeps ``digest``.
+/// A token that admits one new node. It pins the cluster's CA, which authenticates the cluster, and carries a secret,
+/// which authenticates the node. Neither side stores it; the issuer keeps only ``digest``.
 ///
-/// As text: `wolfscale-` and, in base64 for URLs, 32 bytes SHA-256 of the authority's certificate, 24 bytes secret, and
-/// the first 4 bytes of SHA-256 of these 56, against slips of the hand.
+/// Text form: `wolfscale-`, then in base64url the CA certificate's SHA-256 (32 bytes), the secret (24 bytes) and, to
+/// catch typos, the first 4 bytes of the SHA-256 of both.
 public struct JoinToken: Sendable, Hashable {
     /// SHA-256 of the certificate (DER) of the authority that signed the issuing node's certificate.
     public let authority: [UInt8]
@@ -17,9 +17,9 @@ public struct JoinToken: Sendable, Hashable {
     private static let secretBytes = 24
     private static let checkBytes = 4
 
-    /// Makes one with a new secret.
+    /// Creates a token with a random secret.
     ///
-    /// - Parameter authority: a fingerprint, 32 bytes.
+    /// - Parameter authority: The CA certificate's 32-byte fingerprint.
     public init(authority: [UInt8]) {
         precondition(authority.count == Self.authorityBytes, "a fingerprint of \(authority.count) bytes")
         self.authority = authority
@@ -27,7 +27,7 @@ public struct JoinToken: Sendable, Hashable {
         secret = (0..<Self.secretBytes).map { _ in UInt8.random(in: 0...255, using: &generator) }
     }
 
-    /// Reads what somebody typed or pasted.
+    /// Parses a token's text form and verifies its checksum.
     public init(_ text: String) throws(SecurityError) {
         let whole = Self.authorityBytes + Self.secretBytes + Self.checkBytes
         guard text.hasPrefix(Self.prefix), text.utf8.count == Self.prefix.utf8.count + (whole * 4 + 2) / 3,
@@ -48,7 +48,7 @@ public struct JoinToken: Sendable, Hashable {
         return Self.prefix + String(base64.map { $0 == "+" ? "-" : $0 == "/" ? "_" : $0 })
     }
 
-    /// What the issuer keeps of the secret: SHA-256 in hexadecimal.
+    /// The secret's SHA-256 in hexadecimal, which the issuer stores instead of the secret.
     public var digest: String { Self.digest(of: secret) }
 
     public static func digest(of secret: [UInt8]) -> String {
@@ -64,7 +64,7 @@ public struct JoinToken: Sendable, Hashable {
     }
 }
 
-/// Never shows the secret.
+/// A token's description omits the secret, so that it cannot leak into logs.
 extension JoinToken: CustomStringConvertible {
     public var description: String { Self.prefix + "…" }
 }

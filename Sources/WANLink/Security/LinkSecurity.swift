@@ -3,13 +3,13 @@ import FoundationEssentials
 import NIOCore
 import TLS
 
-/// TLS on the lines to other members: version 1.3, both sides show a certificate, and each verifies the other's against
-/// the cluster's own authorities. Names are not checked here but with the hello and the welcome (``CertificateCheck``),
-/// since members are known by their names, not by their hosts'.
+/// Mutual TLS 1.3 between members, verified against the cluster's CAs. Members are identified by node id rather than
+/// host name, so names are checked later, in the peer handshake (``CertificateCheck``).
 public struct LinkSecurity: Sendable {
     public let material: TLSMaterial
     private let mutual: TLSContext
-    /// Lets callers in that have no certificate yet, and shows them the authority that their token pins.
+    /// The TLS context for enrolment: it accepts callers without a certificate, and sends the CA that their join token
+    /// pins.
     private let enrolling: TLSContext
 
     public init(_ material: TLSMaterial) throws(SecurityError) {
@@ -23,7 +23,7 @@ public struct LinkSecurity: Sendable {
         } catch { throw SecurityError(.malformed, "TLS cannot use the certificates: \(error)") }
     }
 
-    /// Puts TLS on a channel on which `connection` will be the next handler. On the loop.
+    /// Adds client-side TLS to a channel on which `connection` will be the next handler. Call it on the event loop.
     func protect(dialled channel: any Channel, for connection: PeerConnection) throws {
         try connection.protect(channel, by: TLSHandler(dialling: nil, with: mutual))
     }
@@ -38,7 +38,7 @@ public struct LinkSecurity: Sendable {
         other.material.authorities.allSatisfy(material.authorities.contains)
     }
 
-    /// Whether the authority of a certificate that was verified some time ago is trusted still.
+    /// Whether the issuer of a previously verified certificate is still trusted.
     func stillTrusts(_ certificate: CertificateDetails) -> Bool {
         let issuers = material.authorities.map(\.certificate) + material.chain.dropFirst()
         return issuers.contains { certificate.certificate.isSigned(by: $0) }

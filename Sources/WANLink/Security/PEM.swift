@@ -1,8 +1,8 @@
 import Cryptography
 
-/// Certificates and keys as the text that files and join answers hold.
+/// Parses PEM certificates and keys, with errors that an operator can act on.
 enum PEM {
-    /// Files of certificates are short; what is longer is something else.
+    /// The size limit for PEM input, far above any real certificate file.
     static let bytesMax = 1 << 20
 
     static func certificates(_ text: String) throws(SecurityError) -> [Certificate] {

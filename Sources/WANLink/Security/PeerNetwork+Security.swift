@@ -3,10 +3,10 @@ import FoundationEssentials
 import NIOCore
 
 extension PeerNetwork {
-    /// Uses other certificates from now on: new connections have them, and those whose certificate is no longer trusted
-    /// are closed. On the loop.
+    /// Replaces the certificates for new connections, and closes connections whose peer is no longer trusted. Call it
+    /// on the event loop.
     ///
-    /// - Parameter allowsEnrolment: whether callers without a certificate may ask for one.
+    /// - Parameter allowsEnrolment: Whether callers without a certificate may request one.
     public func setSecurity(_ security: LinkSecurity, allowsEnrolment: Bool, now: Date = Date()) {
         eventLoop.assertInEventLoop()
         let hasLostAuthority = self.security.map(security.trustsAll) != true
@@ -19,7 +19,7 @@ extension PeerNetwork {
         closeExpired(now: now)
     }
 
-    /// Closes the lines whose certificates have ended meanwhile, or are refused now. On the loop.
+    /// Closes connections whose peer certificate has expired or is rejected by `objection`. Call it on the event loop.
     public func closeExpired(now: Date = Date(), objection: (CertificateDetails) -> String? = { _ in nil }) {
         eventLoop.assertInEventLoop()
         guard security != nil else { return }

@@ -4,7 +4,7 @@ import FoundationEssentials
 import NIOCore
 import TLS
 
-/// A request of a node that has no certificate yet, to one whose authority it knows by a join token.
+/// A request from a node that has no certificate yet. The server is verified against the CA pinned in a join token.
 public enum PinnedRequest {
     /// - Parameters:
     ///   - address: `host:port`.
@@ -30,7 +30,7 @@ public enum PinnedRequest {
             request.start(hello, limits: limits, timeout: timeout, on: eventLoop) { channel, connection in
                 try protect(channel, connection, authority)
             }
-            // The request lives until it is answered.
+            // Retain the request object until it completes.
             promise.futureResult.assumeIsolated().whenComplete { _ in _ = request }
             return promise.futureResult
         }
@@ -42,7 +42,7 @@ public enum PinnedRequest {
             channel, by: TLSHandler(dialling: nil, with: TLSContext(nil, trusting: trust, from: .v13)))
     }
 
-    /// What is wrong with the chain that the other side shows; nil when its authority is the one of the token.
+    /// The reason to reject the server's certificate chain; nil if it is valid and signed by the pinned CA.
     static func objection(to chain: [Certificate], authority: [UInt8], now: Date) -> String? {
         let pinned = chain.dropFirst().first { $0.fingerprint == authority }
         guard let leaf = chain.first, let pinned else {

@@ -2,7 +2,7 @@ import Cryptography
 import FoundationEssentials
 import TLS
 
-/// The TLS of one connection: whose certificate the other side showed, and what went wrong, in an operator's words.
+/// Provides a TLS connection's peer certificate, and explains TLS errors to operators.
 ///
 /// Confined to the channel's event loop.
 final class SecuredChannel {
@@ -11,7 +11,7 @@ final class SecuredChannel {
 
     init(_ handler: TLSHandler) { self.handler = handler }
 
-    /// nil before the handshake is done, and for a caller that showed none.
+    /// The peer's certificate; nil before the TLS handshake completes, or if it sent none.
     var peer: CertificateDetails? {
         if known == nil { known = handler.peerCertificate.map(CertificateDetails.init) }
         return known
@@ -36,7 +36,7 @@ final class SecuredChannel {
             + "cluster's CA (\(reason))"
     }
 
-    /// By OpenSSL's words; the first that is found counts.
+    /// Explanations keyed by fragments of OpenSSL's error text. The first match wins.
     private static let meanings: [(key: String, meaning: String)] = [
         ("peer did not return a certificate", "the other side has no certificate"),
         (

@@ -6,9 +6,9 @@ import NIOCore
     import Darwin
 #endif
 
-/// IP addresses as the 4 or 16 bytes that certificates have.
+/// Converts IP addresses to and from the 4 or 16 bytes used in certificates.
 enum SocketAddressBytes {
-    /// nil for what is no IP address.
+    /// The bytes of an IPv4 or IPv6 address; nil if `text` is neither.
     static func parse(_ text: String) -> [UInt8]? {
         var four: UInt32 = 0
         if inet_pton(AF_INET, text, &four) == 1 { return withUnsafeBytes(of: four) { Array($0) } }

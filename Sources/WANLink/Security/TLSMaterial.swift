@@ -1,9 +1,9 @@
 import Cryptography
 import FoundationEssentials
 
-/// What a node needs to speak TLS: whom it trusts, its certificate and its key, read from their files' texts.
+/// A node's trusted CAs, certificate and private key.
 public struct TLSMaterial: Sendable {
-    /// The texts of the three files, as `[tls]` names them.
+    /// The PEM contents of the three files configured in `[tls]`.
     public struct Texts: Sendable, Equatable {
         public var ca: String
         public var certificate: String
@@ -16,10 +16,10 @@ public struct TLSMaterial: Sendable {
         }
     }
 
-    /// Which of the three files an error is about.
+    /// Identifies the TLS file that caused an error.
     public enum Part: Sendable, Hashable { case ca, certificate, privateKey }
 
-    /// The authorities that are trusted; several while one is being replaced by another.
+    /// The trusted CAs. There are several during a CA rotation.
     public let authorities: [CertificateDetails]
     public let certificate: CertificateDetails
     /// The CAs between the certificate and its root.
@@ -27,7 +27,8 @@ public struct TLSMaterial: Sendable {
     let chain: [Certificate]
     let keyPEM: String
 
-    /// Reads them and checks that they belong together. Validity and name are ``problem(node:now:)``'s.
+    /// Parses the CA, certificate and key, and checks that they match. `blame` is called with the file about to be
+    /// checked. ``problem(node:now:)`` checks expiry and name.
     public init(_ texts: Texts, blame: (Part) -> Void = { _ in }) throws(SecurityError) {
         blame(.ca)
         var authorities: [CertificateDetails] = []
@@ -66,7 +67,7 @@ public struct TLSMaterial: Sendable {
         keyPEM = texts.privateKey
     }
 
-    /// Why a node called `node` cannot use this at `now`; nil when it can.
+    /// Why the node `node` cannot use these certificates at `now`; nil if it can.
     public func problem(node: String, now: Date) -> SecurityError? {
         guard certificate.name == node else {
             return SecurityError(
@@ -95,6 +96,6 @@ public struct TLSMaterial: Sendable {
         authorities.first { authority in chain.contains { $0.isSigned(by: authority.certificate) } }
     }
 
-    /// When the last trusted authority ends.
+    /// When the last trusted CA expires.
     public var authoritiesEnd: Date { authorities.map(\.notAfter).max() ?? .distantPast }
 }

@@ -3,17 +3,17 @@ import ClusterCore
 import NIOCore
 import NIOPosix
 
-/// One tunnel on the side of the database: what the member's line brings goes to a connection of its own, and back. Neither side
-/// is read while the other is full, or while tunnels have had their share of the loop.
+/// The server side of a tunnel: relays bytes between a member's connection and a local one, usually to the database. A
+/// side is paused while the other's buffer is full, or while tunnels have used their share of the event loop.
 ///
-/// All state is confined to the loop.
+/// All state is confined to the event loop.
 final class AcceptedTunnel {
     let line: PeerConnection
     let peer: NodeNumber?
     private weak var server: TunnelServer?
     private var database: (any Channel)?
     private var isOver = false
-    /// Why a side is not read: the other is full, or it must wait for its turn.
+    /// Why reading from each side is paused: backpressure from the other side, or pacing.
     private var held: [TunnelEnd.Side: Set<Hold>] = [:]
     private enum Hold { case full, turn }
 
@@ -29,7 +29,7 @@ final class AcceptedTunnel {
             .connectTimeout(TunnelLimits.connectTimeout)
             .channelOption(.socketOption(.so_keepalive), value: 1)
             .channelOption(.writeBufferWaterMark, value: TunnelLimits.databaseMark)
-            // The greeting waits until the member has been told that there is somebody.
+            // Do not read the database's greeting until the `opened` frame has been sent.
             .channelOption(.autoRead, value: false)
         let connecting: (future: EventLoopFuture<any Channel>, what: String, place: String)
         switch target {
@@ -49,7 +49,7 @@ final class AcceptedTunnel {
         }
     }
 
-    /// Over a socket that is connected already, of which this takes care from now on.
+    /// Starts the tunnel on an already connected socket, and takes ownership of it.
     func start(socket: CInt, on eventLoop: any EventLoop) {
         line.readTunnelPieces()
         ClientBootstrap(group: eventLoop)
@@ -74,7 +74,7 @@ final class AcceptedTunnel {
         channel.setReading(true)
     }
 
-    // MARK: What flows
+    // MARK: Relaying
 
     func fromPeer(_ bytes: ByteBuffer) {
         guard let database else { return line.close(reason: "data before the tunnel was open") }
@@ -115,9 +115,9 @@ final class AcceptedTunnel {
         }
     }
 
-    // MARK: The end
+    // MARK: Closing
 
-    /// What the database said last still goes out.
+    /// Closes the tunnel after the database disconnected, once its last bytes have been sent.
     func databaseEnded() {
         guard !isOver else { return }
         isOver = true

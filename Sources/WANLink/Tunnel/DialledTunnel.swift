@@ -3,8 +3,8 @@ import ClusterCore
 import NIOCore
 import NIOPosix
 
-/// One tunnel on the side of the client: a channel handler that makes a member's line look like a connection to that member's
-/// database to the handlers behind it.
+/// The client side of a tunnel: a channel handler that presents a peer connection to later handlers as a direct
+/// connection to that peer's database.
 ///
 /// All state is confined to the channel's event loop.
 final class DialledTunnel: ChannelDuplexHandler, PeerConnectionOwner {
@@ -77,7 +77,7 @@ final class DialledTunnel: ChannelDuplexHandler, PeerConnectionOwner {
     func flush(context: ChannelHandlerContext) { if state == .open { send() } }
 
     func close(context: ChannelHandlerContext, mode: CloseMode, promise: EventLoopPromise<Void>?) {
-        // Of a goodbye nothing is lost that the socket takes.
+        // Flush before closing, so that a final packet such as COM_QUIT is sent if the socket accepts it.
         if state == .open { send() }
         context.close(mode: mode, promise: promise)
     }
@@ -114,7 +114,7 @@ final class DialledTunnel: ChannelDuplexHandler, PeerConnectionOwner {
         return CertificateCheck.objection(to: welcome, certificate: secured.peer, wanted: route.wantedID)
     }
 
-    /// A peer's line has larger buffers than thousands of sessions could have.
+    /// Shrinks the read buffers: a peer connection's default is too large for thousands of tunnels.
     func connectionEstablished(_ connection: PeerConnection) { connection.readTunnelPieces() }
 
     func connection(_ connection: PeerConnection, received frame: Frame) {

@@ -1,13 +1,13 @@
 import ClusterCore
 import NIOCore
 
-/// What a tunnel to a member needs to know; made on the network's loop, used on any.
+/// The parameters for dialling a tunnel. Created on the network's event loop and usable on any.
 struct TunnelRoute: Sendable {
     var address: PeerAddress
     var hello: PeerHello
     var limits: PeerConnection.Limits
     var security: LinkSecurity?
-    /// The `node.id` that must answer, if it is known.
+    /// The `node.id` that the peer's certificate must carry, if known.
     var wantedID: String?
 }
 

@@ -1,25 +1,25 @@
 import NIOCore
 
-/// The bounds of tunnels, in bytes and bytes per time.
+/// Size, rate and time limits of tunnels.
 enum TunnelLimits {
-    /// A data frame's payload.
+    /// The maximum payload of a tunnel's data frame.
     static let frameBytesMax = 64 << 10
-    /// What one turn of the loop reads from one side of one tunnel.
+    /// The most bytes read from one side of a tunnel per event loop iteration.
     static let readBytesMax = 32 << 10
-    /// Unsent to the peer; beyond half of it nothing is read from the database.
+    /// The limit on bytes queued for the peer. Above half of it, reading from the database pauses.
     static let unsentBytesMax = 512 << 10
-    /// Unsent to the database; beyond it nothing is read from the peer.
+    /// The watermarks for bytes queued for the database. Above the high one, reading from the peer pauses.
     static let databaseMark = ChannelOptions.Types.WriteBufferWaterMark(low: 64 << 10, high: 256 << 10)
 
-    /// What all tunnels together may read in a slice of time on the loop that also carries votes and commits: about a
-    /// millisecond's work in five, and 200 MB/s.
+    /// The read budget that all tunnels share per time slice, because their event loop also handles votes and commits.
+    /// It allows 200 MB/s, about a fifth of the loop's time.
     static let slice: TimeAmount = .milliseconds(5)
     static let sliceBytesMax = 1 << 20
 
-    /// How quickly one member may be asked for tunnels: below what its listener takes from one host.
+    /// The rate and burst for opening tunnels to one member, below its listener's per-host limit.
     static let opensPerSecond: Int64 = 100
     static let opensAtOnce: Int64 = 50
-    /// How long one may wait for its turn.
+    /// The longest that the rate limit may delay opening a tunnel.
     static let turnTimeout: TimeAmount = .seconds(5)
     static let connectTimeout: TimeAmount = .seconds(2)
 }

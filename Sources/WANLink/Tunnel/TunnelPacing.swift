@@ -1,10 +1,10 @@
 import NIOCore
 
-/// Shares the loop between tunnels and everything else: so many bytes a slice of time, and who comes after waits for a later
-/// one, first come, first served. Without I/O and without a clock.
+/// Limits the tunnels' share of the event loop to a byte budget per time slice. Readers over the budget wait in FIFO
+/// order for a later slice. Has no I/O and no clock.
 struct TunnelPacing<ID: Hashable> {
     let sliceBytesMax: Int
-    /// What a waiting one is counted as until it has read.
+    /// The budget assumed for each paused reader when deciding how many to resume.
     let readBytesMax: Int
     private(set) var leftBytes: Int
     private var queue: CircularBuffer<ID> = []
@@ -18,9 +18,9 @@ struct TunnelPacing<ID: Hashable> {
 
     var isIdle: Bool { leftBytes == sliceBytesMax && queue.isEmpty }
 
-    /// Something was read.
+    /// Charges a read to the current time slice.
     ///
-    /// - Returns: whether more may be; otherwise ``nextSlice()`` will name it.
+    /// - Returns: Whether the reader may continue. If not, a later ``nextSlice()`` returns its id.
     mutating func mayGoOn(_ id: ID, after bytes: Int) -> Bool {
         leftBytes -= bytes
         guard leftBytes <= 0 else { return true }
@@ -32,11 +32,9 @@ struct TunnelPacing<ID: Hashable> {
         if isWaiting.remove(id) != nil { queue.removeAll { $0 == id } }
     }
 
-    /// A slice of time is over.
-    ///
-    /// - Returns: who may read again, as many as the next slice has room for.
+    /// Starts a new time slice and returns the paused readers that its budget can resume.
     mutating func nextSlice() -> [ID] {
-        // What was read beyond the last slice is taken from this one.
+        // Bytes read over the previous slice's budget are charged to this one.
         leftBytes = min(sliceBytesMax, leftBytes + sliceBytesMax)
         let room = max(0, leftBytes) / readBytesMax
         let released = Array(queue.prefix(room))
@@ -46,12 +44,12 @@ struct TunnelPacing<ID: Hashable> {
     }
 }
 
-/// When the next tunnel to a member may be asked for.
+/// Limits the rate at which tunnels to each member are opened.
 struct TunnelRateLimit {
     private var fullAt: [UInt16: NIODeadline] = [:]
     private static let interval = TimeAmount.nanoseconds(1_000_000_000 / TunnelLimits.opensPerSecond)
 
-    /// - Returns: how long to wait; nil when that would be too long.
+    /// Reserves a slot for opening a tunnel and returns the delay until then; nil if that exceeds the timeout.
     mutating func take(_ member: UInt16, now: NIODeadline) -> TimeAmount? {
         let earliest = now - Self.interval * Int(TunnelLimits.opensAtOnce)
         let next = max(fullAt[member] ?? earliest, earliest)

@@ -4,9 +4,9 @@ import Logging
 import NIOCore
 import NIOPosix
 
-/// The accepted tunnels: each a member's line, and a connection to this node's database for it.
+/// Manages the incoming tunnels, each of which pairs a member's connection with a local one.
 ///
-/// All state is confined to the loop.
+/// All state is confined to the event loop.
 final class TunnelServer {
     private let tunnelsMax: Int
     private let eventLoop: any EventLoop
@@ -63,7 +63,7 @@ final class TunnelServer {
         tunnel.lineClosed()
     }
 
-    /// Closes what a node that is no member any more has open.
+    /// Closes the tunnels of a removed member.
     func drop(_ peer: NodeNumber, reason: String) {
         for tunnel in tunnels.values where tunnel.peer == peer { tunnel.line.close(reason: reason) }
     }
@@ -74,7 +74,8 @@ final class TunnelServer {
 
     // MARK: Pacing
 
-    /// - Returns: whether that side of the tunnel may be read on; otherwise its ``AcceptedTunnel/resume(_:)`` comes.
+    /// Charges a read to the tunnels' budget. If it returns false, that side must pause until
+    /// ``AcceptedTunnel/resume(_:)``.
     func mayGoOn(_ end: TunnelEnd, after bytes: Int) -> Bool {
         let mayGoOn = pacing.mayGoOn(end, after: bytes)
         runSlices()
