@@ -69,24 +69,20 @@ package struct MetadataFile: Sendable {
     /// Reads the metadata; nil if the file does not exist.
     package func load() throws(WALError) -> LogMetadata? {
         let bytes: ByteBuffer
-        do throws(DiskError) {
-            guard try disk.list(directory).contains(Self.name) else { return nil }
-            let file = try disk.open(path, creating: false)
-            bytes = try file.read(at: 0, length: min(Int(try file.size()), Self.bytesMax))
-        } catch { throw WALError(error) }
+        guard try disk.list(directory).contains(Self.name) else { return nil }
+        let file = try disk.open(path, creating: false)
+        bytes = try file.read(at: 0, length: min(Int(try file.size()), Self.bytesMax))
         return try decode(bytes)
     }
 
     /// Replaces the metadata file atomically. Durable on return.
     package func save(_ metadata: LogMetadata) throws(WALError) {
         let bytes = try encode(metadata)
-        do throws(DiskError) {
-            let file = try disk.open(path + Self.unfinished, creating: true)
-            try file.write([bytes], at: 0)
-            try file.syncAll()
-            try disk.rename(path + Self.unfinished, to: path)
-            try disk.syncDirectory(directory)
-        } catch { throw WALError(error) }
+        let file = try disk.open(path + Self.unfinished, creating: true)
+        try file.write([bytes], at: 0)
+        try file.syncAll()
+        try disk.rename(path + Self.unfinished, to: path)
+        try disk.syncDirectory(directory)
     }
 
     private func encode(_ metadata: LogMetadata) throws(WALError) -> ByteBuffer {
@@ -130,14 +126,12 @@ struct CommittedMark: Sendable {
     private var path: String { directory + "/" + Self.name }
 
     func load() throws(WALError) -> LSN {
-        do throws(DiskError) {
-            guard try disk.list(directory).contains(Self.name) else { return .zero }
-            let bytes = try disk.open(path, creating: false).read(at: 0, length: Self.bytes)
-            guard bytes.readableBytes == Self.bytes, let lsn = bytes.little(UInt64.self, at: 0),
-                bytes.little(UInt32.self, at: 8) == bytes.checksum(at: 0, length: 8), lsn <= LSN.limit.rawValue
-            else { return .zero }
-            return LSN(lsn)
-        } catch { throw WALError(error) }
+        guard try disk.list(directory).contains(Self.name) else { return .zero }
+        let bytes = try disk.open(path, creating: false).read(at: 0, length: Self.bytes)
+        guard bytes.readableBytes == Self.bytes, let lsn = bytes.little(UInt64.self, at: 0),
+            bytes.hasChecksum(at: 0, length: 8), lsn <= LSN.limit.rawValue
+        else { return .zero }
+        return LSN(lsn)
     }
 
     /// - Parameter lsn: An LSN that is committed and durable locally.
@@ -147,11 +141,9 @@ struct CommittedMark: Sendable {
         var bytes = ByteBuffer()
         bytes.writeInteger(lsn.rawValue, endianness: .little)
         bytes.writeInteger(bytes.checksum(at: 0, length: 8), endianness: .little)
-        do throws(DiskError) {
-            let exists = try disk.list(directory).contains(Self.name)
-            let file = try disk.open(path, creating: !exists)
-            try file.write([bytes], at: 0)
-            if isSynced { try file.syncAll() }
-        } catch { throw WALError(error) }
+        let exists = try disk.list(directory).contains(Self.name)
+        let file = try disk.open(path, creating: !exists)
+        try file.write([bytes], at: 0)
+        if isSynced { try file.syncAll() }
     }
 }

@@ -21,31 +21,16 @@ public struct StoredLog: Sendable {
         case orphanedSegments
     }
 
-    public static func contents(of directory: String) throws(WALError) -> Contents {
-        try contents(of: directory, disk: PosixDisk())
-    }
-
-    package static func contents(of directory: String, disk: any Disk) throws(WALError) -> Contents {
-        do throws(DiskError) {
-            let names = try disk.list(directory)
-            if names.contains(MetadataFile.name) { return .log }
-            return names.contains { Segment.first(named: $0) != nil } ? .orphanedSegments : .nothing
-        } catch { throw WALError(error) }
+    package static func contents(of directory: String, disk: any Disk = PosixDisk()) throws(WALError) -> Contents {
+        let names = try disk.list(directory)
+        if names.contains(MetadataFile.name) { return .log }
+        return names.contains { Segment.first(named: $0) != nil } ? .orphanedSegments : .nothing
     }
 
     /// Creates the log of a cluster's first node, with the membership as its first entry.
-    public static func bootstrap(
-        in directory: String, log: LogID, identity: Identity, membership: Membership, options: Log.Options,
-        logger: Logger
-    ) throws(WALError) {
-        try bootstrap(
-            in: directory, log: log, identity: identity, membership: membership, options: options, logger: logger,
-            disk: PosixDisk())
-    }
-
     package static func bootstrap(
         in directory: String, log: LogID, identity: Identity, membership: Membership, options: Log.Options,
-        logger: Logger, disk: any Disk
+        logger: Logger, disk: any Disk = PosixDisk()
     ) throws(WALError) {
         let start = LogPosition(lsn: LSN(1), term: Term(1))
         let (entries, _) = try Log.open(
@@ -65,14 +50,8 @@ public struct StoredLog: Sendable {
     }
 
     /// Creates the log of a cluster's first node whose database already has data. Entries will follow `baseline`.
-    public static func begin(
-        in directory: String, log: LogID, identity: Identity, at baseline: Baseline
-    ) throws(WALError) {
-        try begin(in: directory, log: log, identity: identity, at: baseline, disk: PosixDisk())
-    }
-
     package static func begin(
-        in directory: String, log: LogID, identity: Identity, at baseline: Baseline, disk: any Disk
+        in directory: String, log: LogID, identity: Identity, at baseline: Baseline, disk: any Disk = PosixDisk()
     ) throws(WALError) {
         var metadata = LogMetadata(
             log: log, identity: identity,
@@ -84,25 +63,17 @@ public struct StoredLog: Sendable {
 
     /// Creates an empty log for a node that has been admitted to a cluster.
     /// - Parameter membership: The membership in the reply to the join request.
-    public static func join(
-        in directory: String, log: LogID, identity: Identity, membership: MembershipRecord
-    ) throws(WALError) {
-        try join(in: directory, log: log, identity: identity, membership: membership, disk: PosixDisk())
-    }
-
     package static func join(
-        in directory: String, log: LogID, identity: Identity, membership: MembershipRecord, disk: any Disk
+        in directory: String, log: LogID, identity: Identity, membership: MembershipRecord, disk: any Disk = PosixDisk()
     ) throws(WALError) {
         try MetadataFile(disk: disk, directory: directory).save(
             LogMetadata(log: log, identity: identity, told: membership))
     }
 
     /// Migrates the log of an earlier release that stored term, vote and identity elsewhere.
-    public static func adopt(_ metadata: LogMetadata, in directory: String) throws(WALError) {
-        try adopt(metadata, in: directory, disk: PosixDisk())
-    }
-
-    package static func adopt(_ metadata: LogMetadata, in directory: String, disk: any Disk) throws(WALError) {
+    package static func adopt(_ metadata: LogMetadata, in directory: String, disk: any Disk = PosixDisk())
+        throws(WALError)
+    {
         try MetadataFile(disk: disk, directory: directory).save(metadata)
     }
 
@@ -111,20 +82,14 @@ public struct StoredLog: Sendable {
         try MetadataFile(disk: PosixDisk(), directory: directory).load()
     }
 
-    public static func open(
-        _ directory: String, options: Log.Options, logger: Logger,
-        onDurable: @escaping @Sendable (DurableNotice) -> Void = { _ in }
-    ) throws(WALError) -> StoredLog {
-        try open(directory, options: options, logger: logger, disk: PosixDisk(), onDurable: onDurable)
-    }
-
     /// Opens and recovers the log in `directory`, and completes an interrupted baseline installation.
     /// - Parameter writesItself: If false, there is no writer thread and the caller must use
     ///   ``Log/writeHere(bytesMax:)``.
     /// - Parameter onDurable: Called on the writer thread after each sync. See also ``Log/notify(_:)``.
     package static func open(
-        _ directory: String, options: Log.Options, logger: Logger, disk: any Disk, writesItself: Bool = true,
-        onDurable: @escaping @Sendable (DurableNotice) -> Void
+        _ directory: String, options: Log.Options, logger: Logger, disk: any Disk = PosixDisk(),
+        writesItself: Bool = true,
+        onDurable: @escaping @Sendable (DurableNotice) -> Void = { _ in }
     ) throws(WALError) -> StoredLog {
         let file = MetadataFile(disk: disk, directory: directory)
         let mark = CommittedMark(disk: disk, directory: directory)

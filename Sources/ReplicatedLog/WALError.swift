@@ -1,5 +1,6 @@
 import ClusterCore
 import Cryptography
+import Glibc
 
 /// What can go wrong in the write-ahead log. The description says what happened, where, and what to do next.
 public enum WALError: Error, Hashable, Sendable {
@@ -42,12 +43,17 @@ public enum WALError: Error, Hashable, Sendable {
     case closed
 
     /// Wraps a failed system call. A full disk has its own case because it needs a different remedy.
-    init(_ error: DiskError) {
-        if error.isDiskFull {
-            self = .diskFull(operation: error.operation, path: error.path)
+    package init(operation: String, path: String, errno: Int32) {
+        if errno == ENOSPC || errno == EDQUOT {
+            self = .diskFull(operation: operation, path: path)
         } else {
-            self = .io(operation: error.operation, path: error.path, errno: error.errno)
+            self = .io(operation: operation, path: path, errno: errno)
         }
+    }
+
+    /// Wraps the system call that has just failed on this thread.
+    static func last(_ operation: String, _ path: String) -> WALError {
+        WALError(operation: operation, path: path, errno: errno)
     }
 }
 
@@ -68,7 +74,7 @@ extension WALError: CustomStringConvertible {
             "\(queued) bytes wait to be written (limit \(limit)): the disk does not keep up; append again after the "
                 + "next notice"
         case .io(let operation, let path, let errno):
-            "\(operation) \(path): \(DiskError.text(of: errno)) (errno \(errno))"
+            "\(operation) \(path): \(String(cString: strerror(errno))) (errno \(errno))"
         case .diskFull(let operation, let path):
             "\(operation) \(path): the file system is full. Free or add space there (old segments go by "
                 + "wal.retention_hours and wal.max_size_mb), then restart the agent"

@@ -95,12 +95,12 @@ package final class SimulatedDisk: Disk {
         }
     }
 
-    package func list(_ directory: String) throws(DiskError) -> [String] {
+    package func list(_ directory: String) throws(WALError) -> [String] {
         try failures.checkAlive("list", directory)
         return paths.filter { $0.hasPrefix(directory + "/") }.map { String($0.dropFirst(directory.count + 1)) }
     }
 
-    package func open(_ path: String, creating: Bool) throws(DiskError) -> any DiskFile {
+    package func open(_ path: String, creating: Bool) throws(WALError) -> any DiskFile {
         if creating {
             try failures.perform("open", path) { _ in
                 let file = SimulatedFile(path: path, failures: failures, contents: [])
@@ -113,12 +113,12 @@ package final class SimulatedDisk: Disk {
             try failures.checkAlive("open", path)
         }
         guard let file = state.withLock({ $0.names[path] }) else {
-            throw DiskError(operation: "open", path: path, errno: 2)
+            throw WALError(operation: "open", path: path, errno: 2)
         }
         return file
     }
 
-    package func rename(_ from: String, to: String) throws(DiskError) {
+    package func rename(_ from: String, to: String) throws(WALError) {
         try failures.perform("rename", from) { _ in
             self.state.withLock { state in
                 let file = state.names.removeValue(forKey: from)
@@ -129,7 +129,7 @@ package final class SimulatedDisk: Disk {
         }
     }
 
-    package func remove(_ path: String) throws(DiskError) {
+    package func remove(_ path: String) throws(WALError) {
         try failures.perform("unlink", path) { _ in
             self.state.withLock { state in
                 state.names[path] = nil
@@ -138,7 +138,7 @@ package final class SimulatedDisk: Disk {
         }
     }
 
-    package func syncDirectory(_ path: String) throws(DiskError) {
+    package func syncDirectory(_ path: String) throws(WALError) {
         try failures.perform("fsync", path) { isWhole in
             guard isWhole else { return }
             self.state.withLock { state in
@@ -163,12 +163,12 @@ final class DiskFailures: Sendable {
 
     var isDead: Bool { state.withLock { $0.isDead } }
 
-    func checkAlive(_ operation: String, _ path: String) throws(DiskError) {
-        if state.withLock({ $0.isDead }) { throw DiskError(operation: operation, path: path, errno: 5) }
+    func checkAlive(_ operation: String, _ path: String) throws(WALError) {
+        if state.withLock({ $0.isDead }) { throw WALError(operation: operation, path: path, errno: 5) }
     }
 
     /// Counts the operation and does it: wholly, in part, or not, as the faults want it.
-    func perform(_ operation: String, _ path: String, _ body: (_ isWhole: Bool) -> Void) throws(DiskError) {
+    func perform(_ operation: String, _ path: String, _ body: (_ isWhole: Bool) -> Void) throws(WALError) {
         try checkAlive(operation, path)
         let fault = state.withLock { state in
             defer { state.operations += 1 }
@@ -179,11 +179,11 @@ final class DiskFailures: Sendable {
         case .lie: break
         case .error(let errno):
             if operation == "write" { body(false) }
-            throw DiskError(operation: operation, path: path, errno: errno)
+            throw WALError(operation: operation, path: path, errno: errno)
         case .powerLoss:
             body(false)
             state.withLock { $0.isDead = true }
-            throw DiskError(operation: operation, path: path, errno: 5)
+            throw WALError(operation: operation, path: path, errno: 5)
         }
     }
 }
@@ -257,12 +257,12 @@ package final class SimulatedFile: DiskFile {
         return SimulatedFile(path: path, failures: failures, contents: contents)
     }
 
-    package func size() throws(DiskError) -> UInt64 {
+    package func size() throws(WALError) -> UInt64 {
         try failures.checkAlive("fstat", path)
         return UInt64(contents.count)
     }
 
-    package func read(into target: UnsafeMutableRawBufferPointer, at offset: UInt64) throws(DiskError) -> Int {
+    package func read(into target: UnsafeMutableRawBufferPointer, at offset: UInt64) throws(WALError) -> Int {
         try failures.checkAlive("read", path)
         return state.withLock { state in
             guard offset < UInt64(state.contents.count) else { return 0 }
@@ -274,7 +274,7 @@ package final class SimulatedFile: DiskFile {
         }
     }
 
-    package func write(_ buffers: [ByteBuffer], at offset: UInt64) throws(DiskError) {
+    package func write(_ buffers: [ByteBuffer], at offset: UInt64) throws(WALError) {
         var bytes: [UInt8] = []
         for buffer in buffers { bytes += buffer.getBytes(at: buffer.readerIndex, length: buffer.readableBytes) ?? [] }
         try failures.perform("write", path) { isWhole in
@@ -282,22 +282,22 @@ package final class SimulatedFile: DiskFile {
         }
     }
 
-    package func truncate(to bytes: UInt64) throws(DiskError) {
+    package func truncate(to bytes: UInt64) throws(WALError) {
         try failures.perform("ftruncate", path) { _ in change(.resize(Int(bytes))) }
     }
 
-    package func reserve(_ bytes: UInt64) throws(DiskError) {
+    package func reserve(_ bytes: UInt64) throws(WALError) {
         try failures.perform("posix_fallocate", path) { _ in
             if contents.count < Int(bytes) { change(.resize(Int(bytes))) }
         }
     }
 
-    package func syncData() throws(DiskError) { try sync() }
-    package func syncAll() throws(DiskError) { try sync() }
+    package func syncData() throws(WALError) { try sync() }
+    package func syncAll() throws(WALError) { try sync() }
 
     /// As on Linux, what a failed sync has not written stays readable, and no later sync writes it.
-    private func sync() throws(DiskError) {
-        do throws(DiskError) {
+    private func sync() throws(WALError) {
+        do throws(WALError) {
             try failures.perform("fsync", path) { isWhole in
                 guard isWhole else { return }
                 state.withLock { state in

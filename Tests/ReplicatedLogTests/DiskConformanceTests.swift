@@ -71,18 +71,18 @@ import Testing
         #expect(try disk.list(directory.path) == [])
         // Who has it open still reads it.
         #expect(try contents(open) == Array("one".utf8))
-        let error = #expect(throws: DiskError.self) { _ = try disk.open(path + "b", creating: false) }
-        #expect(error?.errno == 2)
+        let error = #expect(throws: WALError.self) { _ = try disk.open(path + "b", creating: false) }
+        #expect(error == .io(operation: "open", path: path + "b", errno: 2))
         #expect(try disk.open(path + "b", creating: true).size() == 0)
         #expect(try disk.open(path + "b", creating: true).size() == 0)
     }
 
     @Test func theRealDiskSaysWhatFailedAndWhere() throws {
         let missing = directory.path + "/none/f"
-        #expect(throws: DiskError(operation: "open", path: missing, errno: 2)) {
+        #expect(throws: WALError(operation: "open", path: missing, errno: 2)) {
             _ = try PosixDisk().open(missing, creating: true)
         }
-        #expect(throws: DiskError(operation: "opendir", path: missing, errno: 2)) { try PosixDisk().list(missing) }
+        #expect(throws: WALError(operation: "opendir", path: missing, errno: 2)) { try PosixDisk().list(missing) }
         let error = #expect(throws: WALError.self) {
             try Log.open(directory: missing, options: .small, committed: .zero, logger: quiet, onDurable: { _ in })
         }

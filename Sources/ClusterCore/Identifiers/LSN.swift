@@ -19,9 +19,4 @@ public struct LSN: RawRepresentable, Hashable, Sendable, Codable, Comparable, Cu
     /// How many entries lie in (b, a]; 0 when `b` is not below `a`.
     public static func - (a: LSN, b: LSN) -> UInt64 { a.rawValue > b.rawValue ? a.rawValue - b.rawValue : 0 }
 
-    public init(from decoder: any Decoder) throws { rawValue = try decoder.singleValueContainer().decode(UInt64.self) }
-    public func encode(to encoder: any Encoder) throws {
-        var container = encoder.singleValueContainer()
-        try container.encode(rawValue)
-    }
 }

@@ -28,8 +28,4 @@ public struct NodeNumber: RawRepresentable, Hashable, Sendable, Codable, Compara
         }
         self = number
     }
-    public func encode(to encoder: any Encoder) throws {
-        var container = encoder.singleValueContainer()
-        try container.encode(rawValue)
-    }
 }

@@ -22,9 +22,4 @@ public struct Term: RawRepresentable, Hashable, Sendable, Codable, Comparable, C
 
     public static func < (a: Term, b: Term) -> Bool { a.rawValue < b.rawValue }
 
-    public init(from decoder: any Decoder) throws { rawValue = try decoder.singleValueContainer().decode(UInt64.self) }
-    public func encode(to encoder: any Encoder) throws {
-        var container = encoder.singleValueContainer()
-        try container.encode(rawValue)
-    }
 }

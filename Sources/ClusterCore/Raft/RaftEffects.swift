@@ -35,11 +35,7 @@ public struct RaftEffects: Sendable, Hashable {
 
     public init() {}
 
-    public var isEmpty: Bool {
-        hardState == nil && restartLogAfter == nil && truncateAfter == nil && store.isEmpty && append == nil
-            && messages.isEmpty && pump.isEmpty
-            && committed == nil && notices.isEmpty
-    }
+    public var isEmpty: Bool { self == RaftEffects() }
 
     mutating func send(_ message: RaftMessage, to peer: NodeNumber) {
         messages.append(OutboundMessage(to: peer, message: message))

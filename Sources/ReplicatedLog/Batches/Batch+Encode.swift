@@ -15,61 +15,48 @@ extension Batch {
         guard first > .zero, first < .limit else { throw .invalidEntries("no entry can have LSN \(first)") }
         let ranges = try gtidRanges(of: entries, kind: kind)
         let rawBytes = try EntryCoding.size(of: entries)
-        let headerBytes = BatchHeader.headerBytes(ranges: ranges.count, isTimed: appendedMs != nil)
-
-        var bytes = ByteBufferAllocator().buffer(capacity: headerBytes + rawBytes)
-        bytes.writeRepeatingByte(0, count: headerBytes)
-        var storedCodec = Codec.none
-        switch codec {
-        case .none:
-            EntryCoding.write(entries, to: &bytes)
-        case .lz4:
-            var raw = ByteBufferAllocator().buffer(capacity: rawBytes)
-            EntryCoding.write(entries, to: &raw)
-            storedCodec = store(raw, codec: codec, in: &bytes)
-        }
-        return finish(
-            bytes, kind: kind, codec: storedCodec, first: first, count: entries.count, term: term, ranges: ranges,
+        let header = BatchHeader(
+            kind: kind, codec: .none, first: first, count: entries.count, term: term, gtidRanges: ranges,
             rawBytes: rawBytes, appendedMs: appendedMs)
+        guard codec != .none else {
+            return Batch(header, capacity: rawBytes) { _, bytes in EntryCoding.write(entries, to: &bytes) }
+        }
+        var raw = ByteBufferAllocator().buffer(capacity: rawBytes)
+        EntryCoding.write(entries, to: &raw)
+        return Batch(header, raw: raw, codec: codec)
     }
 
     /// Re-encodes the batch with another codec; a payload that does not shrink stays uncompressed. The result depends
     /// only on the entries and the liblz4 version, not on the previous codec.
     public func recoded(_ codec: Codec) throws(WALError) -> Batch {
         if header.codec == codec { return self }
-        let raw: ByteBuffer
-        do throws(BatchFault) { raw = try rawPayload() } catch { throw .invalidBatch(error) }
-        var bytes = ByteBufferAllocator().buffer(capacity: header.headerBytes + raw.readableBytes)
+        do throws(BatchFault) { return Batch(header, raw: try rawPayload(), codec: codec) } catch {
+            throw .invalidBatch(error)
+        }
+    }
+
+    /// Builds a batch from its uncompressed payload, and compresses that with `codec` if it shrinks.
+    private init(_ header: BatchHeader, raw: ByteBuffer, codec: Codec) {
+        self.init(header, capacity: raw.readableBytes) { header, bytes in
+            header.codec = codec == .lz4 && LZ4.compress(raw, to: &bytes) ? .lz4 : .none
+            if header.codec == .none { bytes.writeImmutableBuffer(raw) }
+        }
+    }
+
+    /// Builds a batch in one buffer. `writePayload` appends about `capacity` bytes and records their codec or encryption
+    /// in the header, which is then written in front of them.
+    init(_ header: BatchHeader, capacity: Int, writePayload: (inout BatchHeader, inout ByteBuffer) -> Void) {
+        var header = header
+        var bytes = ByteBufferAllocator().buffer(capacity: header.headerBytes + capacity)
         bytes.writeRepeatingByte(0, count: header.headerBytes)
-        let stored = Batch.store(raw, codec: codec, in: &bytes)
-        return Batch.finish(
-            bytes, kind: kind, codec: stored, first: first, count: count, term: term, ranges: gtidRanges,
-            rawBytes: header.rawBytes, appendedMs: header.appendedMs)
-    }
-
-    /// Appends the payload `raw` to `bytes`, compressed if that shrinks it, and returns the codec used.
-    private static func store(_ raw: ByteBuffer, codec: Codec, in bytes: inout ByteBuffer) -> Codec {
-        if codec == .lz4, LZ4.compress(raw, to: &bytes) { return .lz4 }
-        bytes.writeImmutableBuffer(raw)
-        return .none
-    }
-
-    /// Completes a batch by writing its header into the space reserved before the payload.
-    private static func finish(
-        _ content: ByteBuffer, kind: BatchKind, codec: Codec, first: LSN, count: Int, term: Term, ranges: [GTIDRange],
-        rawBytes: Int, appendedMs: UInt64?
-    ) -> Batch {
-        var bytes = content
-        let headerBytes = BatchHeader.headerBytes(ranges: ranges.count, isTimed: appendedMs != nil)
-        let storedBytes = bytes.writerIndex - headerBytes
-        let header = BatchHeader(
-            kind: kind, codec: codec, first: first, count: count, term: term, gtidRanges: ranges,
-            rawBytes: rawBytes, storedBytes: storedBytes,
-            payloadChecksum: bytes.checksum(at: headerBytes, length: storedBytes), appendedMs: appendedMs)
+        writePayload(&header, &bytes)
+        bytes.moveReaderIndex(to: header.headerBytes)
+        header.setPayload(bytes)
+        bytes.moveReaderIndex(to: 0)
         bytes.moveWriterIndex(to: 0)
         header.write(to: &bytes)
-        bytes.moveWriterIndex(to: headerBytes + storedBytes)
-        return Batch(header: header, bytes: bytes)
+        bytes.moveWriterIndex(to: header.batchBytes)
+        self.init(header: header, bytes: bytes)
     }
 
     private static func commonKind(of entries: [Entry]) throws(WALError) -> BatchKind {

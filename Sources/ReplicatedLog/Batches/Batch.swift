@@ -57,16 +57,12 @@ public struct Batch: Hashable, Sendable {
 extension Batch {
     /// Decodes the batch's entries, decompressing if necessary. Their bodies are slices of one buffer.
     public func entries() throws(WALError) -> [Entry] {
-        do {
-            return try decoded()
+        do throws(BatchFault) {
+            var payload = try rawPayload()
+            return try EntryCoding.read(from: &payload, header: header)
         } catch {
             throw .invalidBatch(error)
         }
-    }
-
-    func decoded() throws(BatchFault) -> [Entry] {
-        var payload = try rawPayload()
-        return try EntryCoding.read(from: &payload, header: header)
     }
 
     func rawPayload() throws(BatchFault) -> ByteBuffer {

@@ -42,19 +42,10 @@ public enum BatchGroup {
         var skeleton = ByteBuffer()
         skeleton.writeMultipleIntegers(magic, UInt32(batches.count), UInt32(0), endianness: .little)
         do throws(BatchFault) {
-            for batch in batches { try write(batch, to: &skeleton, &splitting) }
+            for batch in batches { try EntryForms.write(batch, to: &skeleton) { splitting.split($0, to: &$1) } }
         } catch { throw .invalidBatch(error) }
         skeleton.setInteger(UInt32(skeleton.writerIndex - prefixBytes), at: 8, endianness: .little)
         return [skeleton] + splitting.streams()
-    }
-
-    private static func write(
-        _ batch: Batch, to bytes: inout ByteBuffer, _ splitting: inout some BodySplitting
-    ) throws(BatchFault) {
-        let raw = try batch.rawPayload()
-        batch.header.uncompressed(checksum: raw.checksum(at: raw.readerIndex, length: raw.readableBytes))
-            .write(to: &bytes)
-        try EntryForms.write(raw, count: batch.header.count, to: &bytes) { splitting.split($0, to: &$1) }
     }
 
     /// Decodes a batch group into uncompressed batches.
@@ -73,7 +64,7 @@ public enum BatchGroup {
             var batches: [Batch] = []
             var left = bytesMax
             for _ in 0..<count {
-                let batch = try read(&skeleton, bytesMax: left, &joining)
+                let batch = try EntryForms.read(&skeleton, bytesMax: left) { joining.join($0, from: &$1, to: &$2) }
                 left -= batch.header.batchBytes
                 batches.append(batch)
             }
@@ -82,17 +73,4 @@ public enum BatchGroup {
         } catch { throw .invalidBatch(error) }
     }
 
-    private static func read(
-        _ input: inout ByteBuffer, bytesMax: Int, _ joining: inout some BodyJoining
-    ) throws(BatchFault) -> Batch {
-        let header = try BatchHeader(peeking: input, at: input.readerIndex)
-        guard header.codec == .none else { throw .nonsense("a batch that is compressed in a group") }
-        guard header.batchBytes <= bytesMax else { throw .tooLarge(bytes: header.batchBytes, limit: bytesMax) }
-        input.moveReaderIndex(forwardBy: header.headerBytes)
-        var output = ByteBuffer()
-        output.reserveCapacity(header.batchBytes)
-        header.write(to: &output)
-        try EntryForms.read(&input, header, to: &output) { joining.join($0, from: &$1, to: &$2) }
-        return try Batch(restored: output, header)
-    }
 }

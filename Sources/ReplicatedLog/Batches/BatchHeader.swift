@@ -5,7 +5,7 @@ import NIOCore
 /// The metadata that precedes a batch's payload. The byte layout is in this module's README.
 public struct BatchHeader: Hashable, Sendable {
     public let kind: BatchKind
-    public let codec: Codec
+    public internal(set) var codec: Codec
     public let first: LSN
     /// The number of entries in the batch.
     public let count: Int
@@ -15,8 +15,8 @@ public struct BatchHeader: Hashable, Sendable {
     /// The payload's size before compression, in bytes.
     public let rawBytes: Int
     /// The payload's size as stored, in bytes.
-    public let storedBytes: Int
-    let payloadChecksum: UInt32
+    public private(set) var storedBytes = 0
+    private(set) var payloadChecksum: UInt32 = 0
     /// When the leader appended the batch, in milliseconds since 1970. Never decreases while the log is open. Nil in
     /// batch format 1, which lacks the field.
     public let appendedMs: UInt64?
@@ -46,6 +46,12 @@ public struct BatchHeader: Hashable, Sendable {
 }
 
 extension BatchHeader {
+    /// Records the size and checksum of the payload as stored.
+    mutating func setPayload(_ payload: ByteBuffer) {
+        storedBytes = payload.readableBytes
+        payloadChecksum = payload.checksum(at: payload.readerIndex, length: storedBytes)
+    }
+
     func write(to buffer: inout ByteBuffer) {
         let start = buffer.writerIndex
         buffer.writeInteger(Self.magic, endianness: .little)
@@ -88,7 +94,7 @@ extension BatchHeader {
         }
         guard available >= headerBytes else { throw .incomplete(needed: headerBytes, available: available) }
         let covered = headerBytes - Self.checksumBytes
-        guard buffer.little(UInt32.self, at: start + covered) == buffer.checksum(at: start, length: covered) else {
+        guard buffer.hasChecksum(at: start, length: covered) else {
             throw .headerChecksum
         }
         let version = buffer.getInteger(at: start + 4, as: UInt8.self) ?? 0
@@ -184,6 +190,11 @@ extension ByteBuffer {
     @inline(__always)
     func little<T: FixedWidthInteger>(_ type: T.Type, at index: Int) -> T? {
         getInteger(at: index, endianness: .little, as: type)
+    }
+
+    /// Whether the `length` bytes at `index` are followed by their CRC-32C.
+    func hasChecksum(at index: Int, length: Int) -> Bool {
+        little(UInt32.self, at: index + length) == checksum(at: index, length: length)
     }
 
     /// The CRC-32C of `length` readable or already read bytes at `index`, which must lie inside the written part.

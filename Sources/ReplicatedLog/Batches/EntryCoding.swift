@@ -61,10 +61,11 @@ enum EntryCoding {
         var file: String?
         var gtids = GTIDSequence(header.gtidRanges)
         for _ in 0..<header.count {
-            let source = try readSource(from: &buffer, file: &file)
-            guard let length = buffer.readInteger(endianness: .little, as: UInt32.self),
-                let body = buffer.readSlice(length: Int(length))
-            else { throw .payload("an entry reaches beyond the end") }
+            let prefix = try EntryPrefix(from: &buffer)
+            let source = try source(of: prefix, file: &file)
+            guard let body = buffer.readSlice(length: prefix.bodyBytes) else {
+                throw .payload("an entry reaches beyond the end")
+            }
             entries.append(
                 Entry(
                     kind: header.kind.entryKind, part: header.kind.part, gtid: gtids.next(), source: source, body: body)
@@ -74,23 +75,13 @@ enum EntryCoding {
         return entries
     }
 
-    private static func readSource(
-        from buffer: inout ByteBuffer, file: inout String?
-    ) throws(BatchFault) -> SourcePosition? {
-        guard let flags = buffer.readInteger(as: UInt8.self) else { throw .payload("an entry is missing") }
+    /// The binlog position in an entry's prefix. `file` carries the binlog file name from one entry to the next.
+    private static func source(of prefix: EntryPrefix, file: inout String?) throws(BatchFault) -> SourcePosition? {
+        let flags = prefix.flags
         guard flags & ~(hasSource | sameFile) == 0, flags != sameFile else { throw .payload("flags \(flags)") }
-        guard flags & hasSource != 0 else { return nil }
-        guard let offset = buffer.readInteger(endianness: .little, as: UInt64.self) else {
-            throw .payload("a source position is cut off")
-        }
-        if flags & sameFile == 0 {
-            guard let length = buffer.readInteger(as: UInt8.self), let name = buffer.readString(length: Int(length))
-            else {
-                throw .payload("a file name is cut off")
-            }
-            file = name
-        }
-        guard let file else { throw .payload("the same file as no file") }
+        guard let offset = prefix.offset else { return nil }
+        if let name = prefix.file { file = name.getString(at: name.readerIndex + 1, length: name.readableBytes - 1) }
+        guard let file else { throw .payload("the first binlog position lacks a file name") }
         return SourcePosition(file: file, offset: offset)
     }
 }

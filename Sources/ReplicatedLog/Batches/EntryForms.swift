@@ -7,12 +7,15 @@ enum EntryForms {
     /// Appends the header of the uncompressed batch and then its entries to `bytes`.
     /// - Parameter change: Appends a transformed body, or returns false and appends nothing to leave it unchanged.
     static func write(
-        _ payload: ByteBuffer, count: Int, to bytes: inout ByteBuffer,
-        change: (ByteBuffer, inout ByteBuffer) -> Bool
+        _ batch: Batch, to bytes: inout ByteBuffer, change: (ByteBuffer, inout ByteBuffer) -> Bool
     ) throws(BatchFault) {
-        var input = payload
+        var input = try batch.rawPayload()
+        var header = batch.header
+        header.codec = .none
+        header.setPayload(input)
+        header.write(to: &bytes)
         var offsets = OffsetChain()
-        for _ in 0..<count {
+        for _ in 0..<header.count {
             let prefix = try EntryPrefix(from: &input)
             guard let body = input.readSlice(length: prefix.bodyBytes) else {
                 throw .payload("an entry reaches beyond the end")
@@ -33,9 +36,15 @@ enum EntryForms {
     /// - Parameter restore: Reads a transformed body and appends the original of the given length. Returns false if the
     ///   input is malformed.
     static func read(
-        _ input: inout ByteBuffer, _ header: BatchHeader, to output: inout ByteBuffer,
+        _ input: inout ByteBuffer, bytesMax: Int, reserveBytesMax: Int = .max,
         restore: (Int, inout ByteBuffer, inout ByteBuffer) -> Bool
-    ) throws(BatchFault) {
+    ) throws(BatchFault) -> Batch {
+        let header = try BatchHeader(peeking: input, at: input.readerIndex)
+        guard header.codec == .none else { throw .nonsense("a trimmed or grouped batch is compressed") }
+        guard header.batchBytes <= bytesMax else { throw .tooLarge(bytes: header.batchBytes, limit: bytesMax) }
+        input.moveReaderIndex(forwardBy: header.headerBytes)
+        var output = ByteBufferAllocator().buffer(capacity: min(header.batchBytes, reserveBytesMax))
+        header.write(to: &output)
         var offsets = OffsetChain()
         for _ in 0..<header.count {
             let prefix = try EntryPrefix(from: &input)
@@ -54,6 +63,10 @@ enum EntryForms {
             default: throw .payload("form \(form) of a body")
             }
         }
+        guard output.readableBytes == header.batchBytes,
+            output.checksum(at: header.headerBytes, length: header.rawBytes) == header.payloadChecksum
+        else { throw .payloadChecksum }
+        return Batch(header: header, bytes: output)
     }
 }
 
@@ -71,35 +84,5 @@ private struct OffsetChain {
         guard let difference = prefix.offset else { return nil }
         last = last &+ difference &+ UInt64(prefix.bodyBytes)
         return last
-    }
-}
-
-extension BatchHeader {
-    /// Of the same batch in ``Codec/none``.
-    ///
-    /// - Parameter checksum: of the payload.
-    func uncompressed(checksum: UInt32) -> BatchHeader {
-        BatchHeader(
-            kind: kind, codec: .none, first: first, count: count, term: term, gtidRanges: gtidRanges,
-            rawBytes: rawBytes, storedBytes: rawBytes, payloadChecksum: checksum, appendedMs: appendedMs)
-    }
-
-    /// Of the same batch with its payload encrypted or decrypted.
-    func storing(_ payload: ByteBuffer, encryption: BatchEncryption?) -> BatchHeader {
-        BatchHeader(
-            kind: kind, codec: codec, first: first, count: count, term: term, gtidRanges: gtidRanges,
-            rawBytes: rawBytes, storedBytes: payload.readableBytes,
-            payloadChecksum: payload.checksum(at: payload.readerIndex, length: payload.readableBytes),
-            appendedMs: appendedMs, encryption: encryption)
-    }
-}
-
-extension Batch {
-    /// Checks that the payload behind the header is the one that the header speaks of.
-    init(restored bytes: ByteBuffer, _ header: BatchHeader) throws(BatchFault) {
-        guard bytes.readableBytes == header.batchBytes,
-            bytes.checksum(at: header.headerBytes, length: header.rawBytes) == header.payloadChecksum
-        else { throw .payloadChecksum }
-        self.init(header: header, bytes: bytes)
     }
 }

@@ -37,7 +37,7 @@ public final class LogCipher: Sendable {
                     master.derive(for: .log, salt: payload[BatchEncryption.idBytes..<encryption.prefixBytes])
                 }
             return key.open(
-                UnsafeRawBufferPointer(rebasing: payload[encryption.prefixBytes...]), at: batch.header.place)
+                UnsafeRawBufferPointer(rebasing: payload[encryption.prefixBytes...]), at: batch.header.associatedData)
         }
         guard let plain else { throw .payload("it cannot be decrypted, although its key is known") }
         return batch.replacing(payload: ByteBuffer(bytes: plain), encryption: nil)
@@ -77,7 +77,7 @@ struct SegmentKey {
         batch.withPayload { payload in
             let length = payload.count + SealingKey.addedBytes
             _ = sealed.writeWithUnsafeMutableBytes(minimumWritableBytes: length) { space in
-                key.seal(payload, at: batch.header.place, into: space)
+                key.seal(payload, at: batch.header.associatedData, into: space)
                 return length
             }
         }
@@ -109,18 +109,16 @@ extension Batch {
     }
 
     func replacing(payload: ByteBuffer, encryption: BatchEncryption?) -> Batch {
-        let header = header.storing(payload, encryption: encryption)
-        var bytes = ByteBuffer()
-        bytes.reserveCapacity(header.batchBytes)
-        header.write(to: &bytes)
-        bytes.writeImmutableBuffer(payload)
-        return Batch(header: header, bytes: bytes)
+        Batch(header, capacity: payload.readableBytes) { header, bytes in
+            header.encryption = encryption
+            bytes.writeImmutableBuffer(payload)
+        }
     }
 }
 
 extension BatchHeader {
     /// The batch's LSN and term, authenticated with its ciphertext so that swapped payloads are detected.
-    fileprivate var place: [UInt8] {
+    fileprivate var associatedData: [UInt8] {
         withUnsafeBytes(of: (first.rawValue.littleEndian, term.rawValue.littleEndian)) { Array($0) }
     }
 }

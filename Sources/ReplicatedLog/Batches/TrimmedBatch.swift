@@ -26,15 +26,12 @@ public enum TrimmedBatch {
 
     public static func write<Trimming: BodyTrimming>(_ batch: Batch, _: Trimming.Type) throws(WALError) -> ByteBuffer {
         do throws(BatchFault) {
-            let raw = try batch.rawPayload()
-            let header = batch.header.uncompressed(
-                checksum: raw.checksum(at: raw.readerIndex, length: raw.readableBytes))
+            let header = batch.header
             var bytes = ByteBuffer()
             bytes.reserveCapacity(4 + header.headerBytes + header.rawBytes + header.count)
             bytes.writeInteger(magic, endianness: .little)
-            header.write(to: &bytes)
             var trimming = Trimming()
-            try EntryForms.write(raw, count: header.count, to: &bytes) { trimming.trim($0, to: &$1) }
+            try EntryForms.write(batch, to: &bytes) { trimming.trim($0, to: &$1) }
             return bytes
         } catch { throw .invalidBatch(error) }
     }
@@ -46,18 +43,14 @@ public enum TrimmedBatch {
         do throws(BatchFault) {
             var input = bytes
             guard input.readInteger(endianness: .little, as: UInt32.self) == magic else { throw .badMagic(0) }
-            let header = try BatchHeader(peeking: input, at: input.readerIndex)
-            guard header.codec == .none else { throw .nonsense("a trimmed batch that is compressed") }
-            guard header.batchBytes <= bytesMax else { throw .tooLarge(bytes: header.batchBytes, limit: bytesMax) }
-            var output = ByteBuffer()
-            // Restoring makes a body a quarter longer or so; what claims more grows as it comes out.
-            output.reserveCapacity(min(header.batchBytes, 2 * input.readableBytes))
-            header.write(to: &output)
-            input.moveReaderIndex(forwardBy: header.headerBytes)
             var trimming = Trimming()
-            try EntryForms.read(&input, header, to: &output) { trimming.restore($0, from: &$1, to: &$2) }
+            // Restoring adds about a quarter, so a header that claims far more is not trusted with an allocation.
+            let reserved = 2 * input.readableBytes
+            let batch = try EntryForms.read(&input, bytesMax: bytesMax, reserveBytesMax: reserved) {
+                trimming.restore($0, from: &$1, to: &$2)
+            }
             guard input.readableBytes == 0 else { throw .payload("bytes after a batch's last entry") }
-            return try Batch(restored: output, header)
+            return batch
         } catch { throw .invalidBatch(error) }
     }
 }

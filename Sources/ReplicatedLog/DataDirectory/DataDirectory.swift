@@ -1,10 +1,4 @@
-#if canImport(Darwin)
-    import Darwin
-#elseif canImport(Musl)
-    import Musl
-#else
-    import Glibc
-#endif
+import Glibc
 
 /// The agent's data directory, locked for this process as long as the value lives.
 ///
@@ -41,91 +35,75 @@ public final class DataDirectory: Sendable {
     ///
     /// Throws ``DataDirectoryError/locked(path:holder:)`` when another process has it, and
     /// ``DataDirectoryError/notOurs(path:found:)`` for a directory with something else in it.
-    public static func open(_ path: String) throws(DataDirectoryError) -> DataDirectory {
+    public static func open(_ path: String) throws -> DataDirectory {
         try makeDirectory(path)
         try checkOurs(path)
         let lock = try takeLock(path + "/" + lockName)
         let directory = DataDirectory(path: path, lock: lock)
         for folder in ownFolders { try makeDirectory(path + "/" + folder) }
-        do throws(DiskError) {
-            try PosixDisk().syncDirectory(path)
-        } catch {
-            throw DataDirectoryError(error)
-        }
+        try PosixDisk().syncDirectory(path)
         return directory
     }
 
     /// Throws what ``open(_:)`` would throw about an existing path, and changes nothing.
-    public static func check(_ path: String) throws(DataDirectoryError) {
+    public static func check(_ path: String) throws {
         var status = stat()
         guard stat(path, &status) == 0 else {
             if errno == ENOENT { return }
-            throw .last("stat", path)
+            throw systemError("stat", path)
         }
-        guard status.st_mode & S_IFMT == S_IFDIR else { throw .notADirectory(path: path) }
+        guard status.st_mode & S_IFMT == S_IFDIR else { throw DataDirectoryError.notADirectory(path: path) }
         try checkOurs(path)
     }
 
     /// Renames the log directory to the first free `wal.aside-N`, creates an empty one, and returns the renamed path.
     /// This keeps a damaged log for inspection while the node is provisioned again. The log must be closed.
-    public func setLogAside() throws(DataDirectoryError) -> String {
-        let aside: String
-        do throws(DiskError) {
-            let disk = PosixDisk()
-            let names = Set(try disk.list(path))
-            var number = 1
-            while names.contains("wal.aside-\(number)") { number += 1 }
-            aside = path + "/wal.aside-\(number)"
-            try disk.rename(wal, to: aside)
-            try disk.syncDirectory(path)
-        } catch {
-            throw DataDirectoryError(error)
-        }
+    public func setLogAside() throws -> String {
+        let disk = PosixDisk()
+        let names = Set(try disk.list(path))
+        var number = 1
+        while names.contains("wal.aside-\(number)") { number += 1 }
+        let aside = path + "/wal.aside-\(number)"
+        try disk.rename(wal, to: aside)
+        try disk.syncDirectory(path)
         try Self.makeDirectory(wal)
         return aside
     }
 
-    private static func makeDirectory(_ path: String) throws(DataDirectoryError) {
+    private static func makeDirectory(_ path: String) throws {
         if mkdir(path, 0o700) == 0 {
-            do throws(DiskError) { return try PosixDisk().syncDirectory(path + "/..") } catch {
-                throw DataDirectoryError(error)
-            }
+            return try PosixDisk().syncDirectory(path + "/..")
         }
         if errno == ENOENT, let slash = path.lastIndex(of: "/"), slash > path.startIndex {
             try makeDirectory(String(path[..<slash]))
             return try makeDirectory(path)
         }
-        guard errno == EEXIST else { throw .last("mkdir", path) }
+        guard errno == EEXIST else { throw systemError("mkdir", path) }
         var status = stat()
-        guard stat(path, &status) == 0 else { throw .last("stat", path) }
-        guard status.st_mode & S_IFMT == S_IFDIR else { throw .notADirectory(path: path) }
+        guard stat(path, &status) == 0 else { throw systemError("stat", path) }
+        guard status.st_mode & S_IFMT == S_IFDIR else { throw DataDirectoryError.notADirectory(path: path) }
     }
 
-    private static func checkOurs(_ path: String) throws(DataDirectoryError) {
-        let names: [String]
-        do throws(DiskError) {
-            names = try PosixDisk().list(path).filter { !$0.hasPrefix(".") }
-        } catch {
-            throw DataDirectoryError(error)
-        }
+    private static func checkOurs(_ path: String) throws {
+        let names = try PosixDisk().list(path).filter { !$0.hasPrefix(".") }
         if names.contains(lockName) || names.contains("state") { return }
         let unknown = names.filter { !ownFolders.contains($0) && !knownNames.contains($0) }.sorted()
-        guard unknown.isEmpty else { throw .notOurs(path: path, found: Array(unknown.prefix(3))) }
+        guard unknown.isEmpty else { throw DataDirectoryError.notOurs(path: path, found: Array(unknown.prefix(3))) }
     }
 
     /// Locks the file at `path`, writes this process's id to it, and returns its descriptor.
-    private static func takeLock(_ path: String) throws(DataDirectoryError) -> Int32 {
-        let descriptor = openForLock(path)
-        guard descriptor >= 0 else { throw .last("open", path) }
+    private static func takeLock(_ path: String) throws -> Int32 {
+        let descriptor = Glibc.open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
+        guard descriptor >= 0 else { throw systemError("open", path) }
         guard flock(descriptor, LOCK_EX | LOCK_NB) == 0 else {
             defer { close(descriptor) }
-            guard errno == EWOULDBLOCK else { throw .last("flock", path) }
-            throw .locked(path: path, holder: readHolder(descriptor))
+            guard errno == EWOULDBLOCK else { throw systemError("flock", path) }
+            throw DataDirectoryError.locked(path: path, holder: readHolder(descriptor))
         }
         let text = Array("\(getpid())\n".utf8)
         guard ftruncate(descriptor, 0) == 0, pwrite(descriptor, text, text.count, 0) == text.count else {
             defer { close(descriptor) }
-            throw .last("write", path)
+            throw systemError("write", path)
         }
         return descriptor
     }
@@ -138,7 +116,10 @@ public final class DataDirectory: Sendable {
     }
 }
 
-private func openForLock(_ path: String) -> Int32 { open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600) }
+/// The last failed system call. It omits the log's advice about a full disk, which does not apply here.
+private func systemError(_ operation: String, _ path: String) -> WALError {
+    .io(operation: operation, path: path, errno: errno)
+}
 
 /// Why a data directory cannot be used.
 public enum DataDirectoryError: Error, Hashable, Sendable, CustomStringConvertible {
@@ -147,13 +128,6 @@ public enum DataDirectoryError: Error, Hashable, Sendable, CustomStringConvertib
     case notADirectory(path: String)
     /// The directory contains unrelated files. `found` lists some of them.
     case notOurs(path: String, found: [String])
-    case io(operation: String, path: String, errno: Int32)
-
-    init(_ error: DiskError) { self = .io(operation: error.operation, path: error.path, errno: error.errno) }
-
-    fileprivate static func last(_ operation: String, _ path: String) -> DataDirectoryError {
-        .io(operation: operation, path: path, errno: errno)
-    }
 
     public var description: String {
         switch self {
@@ -164,8 +138,6 @@ public enum DataDirectoryError: Error, Hashable, Sendable, CustomStringConvertib
         case .notOurs(let path, let found):
             "\(path) holds something that is not the agent's (\(found.joined(separator: ", "))): choose an empty "
                 + "directory"
-        case .io(let operation, let path, let errno):
-            "\(operation) \(path): \(DiskError.text(of: errno)) (errno \(errno))"
         }
     }
 }

@@ -1,18 +1,11 @@
+import Glibc
 import NIOCore
-
-#if canImport(Darwin)
-    import Darwin
-#elseif canImport(Musl)
-    import Musl
-#else
-    import Glibc
-#endif
 
 /// The file system of the host.
 package struct PosixDisk: Disk {
     package init() {}
 
-    package func list(_ directory: String) throws(DiskError) -> [String] {
+    package func list(_ directory: String) throws(WALError) -> [String] {
         guard let handle = opendir(directory) else { throw .last("opendir", directory) }
         defer { closedir(handle) }
         var names: [String] = []
@@ -27,23 +20,23 @@ package struct PosixDisk: Disk {
         return names
     }
 
-    package func open(_ path: String, creating: Bool) throws(DiskError) -> any DiskFile {
+    package func open(_ path: String, creating: Bool) throws(WALError) -> any DiskFile {
         let flags = O_RDWR | O_CLOEXEC | (creating ? O_CREAT | O_TRUNC : 0)
-        let descriptor = retrying { systemOpen(path, flags, 0o600) }
+        let descriptor = retrying { Glibc.open(path, flags, 0o600) }
         guard descriptor >= 0 else { throw .last("open", path) }
         return PosixFile(descriptor: descriptor, path: path)
     }
 
-    package func rename(_ from: String, to: String) throws(DiskError) {
-        guard systemRename(from, to) == 0 else { throw .last("rename", from) }
+    package func rename(_ from: String, to: String) throws(WALError) {
+        guard Glibc.rename(from, to) == 0 else { throw .last("rename", from) }
     }
 
-    package func remove(_ path: String) throws(DiskError) {
+    package func remove(_ path: String) throws(WALError) {
         guard unlink(path) == 0 || errno == ENOENT else { throw .last("unlink", path) }
     }
 
-    package func syncDirectory(_ path: String) throws(DiskError) {
-        let descriptor = retrying { systemOpen(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC, 0) }
+    package func syncDirectory(_ path: String) throws(WALError) {
+        let descriptor = retrying { Glibc.open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC, 0) }
         guard descriptor >= 0 else { throw .last("open", path) }
         defer { close(descriptor) }
         guard fsync(descriptor) == 0 else { throw .last("fsync", path) }
@@ -65,13 +58,13 @@ private final class PosixFile: DiskFile {
 
     deinit { close(descriptor) }
 
-    func size() throws(DiskError) -> UInt64 {
+    func size() throws(WALError) -> UInt64 {
         var status = stat()
         guard fstat(descriptor, &status) == 0 else { throw .last("fstat", path) }
         return UInt64(status.st_size)
     }
 
-    func read(into target: UnsafeMutableRawBufferPointer, at offset: UInt64) throws(DiskError) -> Int {
+    func read(into target: UnsafeMutableRawBufferPointer, at offset: UInt64) throws(WALError) -> Int {
         guard let base = target.baseAddress else { return 0 }
         var done = 0
         while done < target.count {
@@ -83,7 +76,7 @@ private final class PosixFile: DiskFile {
         return done
     }
 
-    func write(_ buffers: [ByteBuffer], at offset: UInt64) throws(DiskError) {
+    func write(_ buffers: [ByteBuffer], at offset: UInt64) throws(WALError) {
         var offset = offset
         var start = buffers.startIndex
         while start < buffers.endIndex {
@@ -94,7 +87,7 @@ private final class PosixFile: DiskFile {
     }
 
     /// Writes the buffers with `pwritev`, repeating after short writes, and returns the byte count.
-    private func writeSome(_ buffers: ArraySlice<ByteBuffer>, at offset: UInt64) throws(DiskError) -> UInt64 {
+    private func writeSome(_ buffers: ArraySlice<ByteBuffer>, at offset: UInt64) throws(WALError) -> UInt64 {
         // The iovec pointers stay valid because `buffers` retains their storage and is not mutated.
         var vectors = buffers.map { buffer in
             buffer.withUnsafeReadableBytesWithStorageManagement { bytes, _ in
@@ -124,50 +117,28 @@ private final class PosixFile: DiskFile {
         return written
     }
 
-    func truncate(to bytes: UInt64) throws(DiskError) {
+    func truncate(to bytes: UInt64) throws(WALError) {
         guard retrying({ Int(ftruncate(descriptor, off_t(bytes))) }) == 0 else { throw .last("ftruncate", path) }
     }
 
-    func reserve(_ bytes: UInt64) throws(DiskError) {
-        #if canImport(Darwin)
+    func reserve(_ bytes: UInt64) throws(WALError) {
+        // `posix_fallocate` returns its error instead of setting errno.
+        var result: Int32
+        repeat { result = posix_fallocate(descriptor, 0, off_t(bytes)) } while result == EINTR
+        if result == EOPNOTSUPP || result == EINVAL {
             if try size() < bytes { try truncate(to: bytes) }
-        #else
-            // `posix_fallocate` returns its error instead of setting errno.
-            var result: Int32
-            repeat { result = posix_fallocate(descriptor, 0, off_t(bytes)) } while result == EINTR
-            if result == EOPNOTSUPP || result == EINVAL {
-                if try size() < bytes { try truncate(to: bytes) }
-            } else if result != 0 {
-                throw DiskError(operation: "posix_fallocate", path: path, errno: result)
-            }
-        #endif
+        } else if result != 0 {
+            throw WALError(operation: "posix_fallocate", path: path, errno: result)
+        }
     }
 
-    func syncData() throws(DiskError) {
-        #if canImport(Darwin)
-            guard fcntl(descriptor, F_FULLFSYNC) == 0 else { throw .last("fcntl(F_FULLFSYNC)", path) }
-        #else
-            guard fdatasync(descriptor) == 0 else { throw .last("fdatasync", path) }
-        #endif
+    func syncData() throws(WALError) {
+        guard fdatasync(descriptor) == 0 else { throw .last("fdatasync", path) }
     }
 
-    func syncAll() throws(DiskError) {
-        #if canImport(Darwin)
-            try syncData()
-        #else
-            guard fsync(descriptor) == 0 else { throw .last("fsync", path) }
-        #endif
+    func syncAll() throws(WALError) {
+        guard fsync(descriptor) == 0 else { throw .last("fsync", path) }
     }
-}
-
-extension DiskError {
-    package var isDiskFull: Bool { errno == ENOSPC || errno == EDQUOT }
-
-    fileprivate static func last(_ operation: String, _ path: String) -> DiskError {
-        DiskError(operation: operation, path: path, errno: lastErrno())
-    }
-
-    static func text(of number: Int32) -> String { String(cString: strerror(number)) }
 }
 
 private func retrying<T: BinaryInteger>(_ call: () -> T) -> T {
@@ -176,7 +147,3 @@ private func retrying<T: BinaryInteger>(_ call: () -> T) -> T {
         if result != -1 || errno != EINTR { return result }
     }
 }
-
-private func lastErrno() -> Int32 { errno }
-private func systemOpen(_ path: String, _ flags: Int32, _ mode: mode_t) -> Int32 { open(path, flags, mode) }
-private func systemRename(_ from: String, _ to: String) -> Int32 { rename(from, to) }

@@ -33,11 +33,7 @@ public struct LogInspector {
     /// Reads every segment, verifying headers and payload checksums.
     /// - Parameter visit: called for each batch in order.
     public func inspect(_ visit: (Segment, Batch) -> Void = { _, _ in }) throws(WALError) -> [Segment] {
-        let firsts: [LSN]
-        do throws(DiskError) { firsts = try store.list() } catch { throw WALError(error) }
-        var segments: [Segment] = []
-        for first in firsts { segments.append(try inspect(first, visit)) }
-        return segments
+        try store.list().map { first throws(WALError) in try inspect(first, visit) }
     }
 
     /// Which segments a key usage scan reads completely. A segment written by an earlier release may use several keys.
@@ -46,22 +42,20 @@ public struct LogInspector {
     /// How many segments need each master key. Nil stands for transactions that are not encrypted.
     public func keyUsage(_ depth: Depth) throws(WALError) -> [KeyID?: Int] {
         var usage: [KeyID?: Int] = [:]
-        do throws(DiskError) {
-            let firsts = try store.list()
-            for first in firsts {
-                let readsAll = depth == .allSegments || (depth == .newestSegment && first == firsts.last)
-                do throws(DiskError) {
-                    for key in try keys(of: first, readsAll: readsAll) { usage[key, default: 0] += 1 }
-                } catch {
-                    // A running agent may have purged the segment.
-                    if try store.list().contains(first) { throw error }
-                }
+        let firsts = try store.list()
+        for first in firsts {
+            let readsAll = depth == .allSegments || (depth == .newestSegment && first == firsts.last)
+            do throws(WALError) {
+                for key in try keys(of: first, readsAll: readsAll) { usage[key, default: 0] += 1 }
+            } catch {
+                // A running agent may have purged the segment.
+                if try store.list().contains(first) { throw error }
             }
-        } catch { throw WALError(error) }
+        }
         return usage
     }
 
-    private func keys(of first: LSN, readsAll: Bool) throws(DiskError) -> Set<KeyID?> {
+    private func keys(of first: LSN, readsAll: Bool) throws(WALError) -> Set<KeyID?> {
         let file = try store.open(first)
         let size = try file.size()
         let start = SegmentHeader.headerBytes(firstBlock: try file.read(at: 0, length: SegmentHeader.blockBytes))
@@ -76,18 +70,15 @@ public struct LogInspector {
     }
 
     private func inspect(_ first: LSN, _ visit: (Segment, Batch) -> Void) throws(WALError) -> Segment {
-        do throws(DiskError) {
-            let file = try store.open(first)
-            let size = try file.size()
-            var segment = Segment(path: store.path(first), first: first, fileBytes: size)
-            let block = try file.read(at: 0, length: min(SegmentHeader.blockBytes, Int(size)))
-            let bytes = try file.read(at: 0, length: SegmentHeader.headerBytes(firstBlock: block))
-            do throws(SegmentHeader.Fault) {
-                let header = try SegmentHeader(reading: bytes)
-                scan(file, from: UInt64(header.headerBytes), size: size, &segment, visit)
-            } catch { segment.damage = "\(error)" }
-            return segment
-        } catch { throw WALError(error) }
+        let file = try store.open(first)
+        let size = try file.size()
+        var segment = Segment(path: store.path(first), first: first, fileBytes: size)
+        let bytes = try SegmentHeader.bytes(in: file)
+        do throws(SegmentHeader.Fault) {
+            let header = try SegmentHeader(reading: bytes)
+            scan(file, from: UInt64(header.headerBytes), size: size, &segment, visit)
+        } catch { segment.damage = "\(error)" }
+        return segment
     }
 
     private func scan(
@@ -96,7 +87,7 @@ public struct LogInspector {
     ) {
         var scanner = BatchScanner(
             file, from: start, to: size, windowBytes: Self.windowBytes, cipher: store.options.cipher)
-        do throws(BatchScanner.Fault) {
+        do throws(WALError) {
             while let batch = try scanner.next() {
                 segment.batches += 1
                 segment.entries += batch.count
@@ -104,20 +95,20 @@ public struct LogInspector {
                 segment.usedBytes = scanner.offset
                 visit(segment, batch)
             }
-        } catch {
-            switch error {
-            case .disk(let fault): segment.damage = "\(fault.operation): errno \(fault.errno)"
-            case .batch(let fault):
-                // A segment ends with reserved zeros or a trailer, neither of which is a batch.
-                if !endsHere(file, at: scanner.offset, size: size) {
-                    segment.damage = "at offset \(scanner.offset): \(fault)"
-                }
+        } catch .io(let operation, _, let errno) {
+            segment.damage = "\(operation): errno \(errno)"
+        } catch .invalidBatch(let fault) {
+            // A segment ends with reserved zeros or a trailer, neither of which is a batch.
+            if !endsHere(file, at: scanner.offset, size: size) {
+                segment.damage = "at offset \(scanner.offset): \(fault)"
             }
+        } catch {
+            segment.damage = "\(error)"
         }
     }
 
     private func endsHere(_ file: any DiskFile, at offset: UInt64, size: UInt64) -> Bool {
-        do throws(DiskError) {
+        do throws(WALError) {
             let start = try file.read(at: offset, length: min(8, Int(size - offset)))
             return start.readableBytesView.prefix(4) != [0x57, 0x53, 0x42, 0x31]
         } catch { return false }

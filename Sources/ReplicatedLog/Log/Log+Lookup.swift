@@ -51,25 +51,18 @@ extension Log {
 
     /// The GTID state up to and including `lsn`. A fragmented transaction counts from its last fragment.
     /// - Parameter lsn: An entry of the log, or the one before its first.
-    public func state(through lsn: LSN) throws(WALError) -> GTIDState {
-        try stable { () throws(WALError) in
-            try monitor.withLock { state throws(WALError) in
-                if lsn < state.base { throw .purged(requested: lsn, first: state.base.next) }
-                if lsn > state.last { throw .beyondEnd(requested: lsn, last: state.last) }
-            }
-            return try scan.history(through: lsn).frontier.state
-        }
-    }
+    public func state(through lsn: LSN) throws(WALError) -> GTIDState { try history(through: lsn).frontier.state }
 
     /// The last LSN at or before `lsn` that is not inside a fragmented transaction. A database copy may lack an
     /// unfinished transaction, so the log that continues the copy must include its first fragment.
     public func start(ofCopyAt lsn: LSN) throws(WALError) -> LSN {
+        try history(through: lsn).open.map { min($0.first.previous, lsn) } ?? lsn
+    }
+
+    private func history(through lsn: LSN) throws(WALError) -> History {
         try stable { () throws(WALError) in
-            try monitor.withLock { state throws(WALError) in
-                if lsn < state.base { throw .purged(requested: lsn, first: state.base.next) }
-                if lsn > state.last { throw .beyondEnd(requested: lsn, last: state.last) }
-            }
-            return try scan.history(through: lsn).open.map { min($0.first.previous, lsn) } ?? lsn
+            try monitor.withLock { state throws(WALError) in try state.checkInRange(lsn) }
+            return try scan.history(through: lsn)
         }
     }
 
@@ -92,8 +85,7 @@ extension LogScan {
         by position: GTIDPosition, in view: View, base: LSN
     ) throws(WALError) -> (gtid: GTID, lsn: LSN)? {
         let index = view.segment.index
-        let point = index.lastPoint { index.history(at: $0).frontier.isCovered(by: position) }
-        let start = point.map { view.segment.start(at: $0) } ?? view.segment.beginning
+        let start = view.segment.lastStart { index.history(at: $0).frontier.isCovered(by: position) }
         var underWay = start.history.open.flatMap { position.covers($0.gtid) ? nil : $0 }
         if let run = underWay, run.first > base { return (run.gtid, run.first) }
         let found: (gtid: GTID, lsn: LSN)? = try walk(view, from: start) { header, history in
@@ -118,8 +110,7 @@ extension LogScan {
 
     fileprivate func completion(of gtid: GTID, in view: View) throws(WALError) -> LSN? {
         let index = view.segment.index
-        let point = index.lastPoint { !index.history(at: $0).frontier.reaches(gtid) }
-        let start = point.map { view.segment.start(at: $0) } ?? view.segment.beginning
+        let start = view.segment.lastStart { !index.history(at: $0).frontier.reaches(gtid) }
         let found: LSN?? = try walk(view, from: start) { header, history in
             if let lsn = history.completion(of: gtid, by: header) { return .some(lsn) }
             // If the server's sequence numbers have passed `gtid`, it falls into a gap and the search ends.

@@ -45,14 +45,14 @@ extension Log {
         var batches: [Batch] = []
         var size = 0
         var expected = from
-        do throws(BatchScanner.Fault) {
+        do throws(WALError) {
             while let header = try scanner.peekHeader() {
                 if header.last < from {
                     scanner.skip(header)
                     continue
                 }
                 if batches.isEmpty ? header.first > from : header.first != expected {
-                    throw .batch(.discontinuous(expected: expected, found: header.first, term: header.term))
+                    throw .invalidBatch(.discontinuous(expected: expected, found: header.first, term: header.term))
                 }
                 size += header.batchBytes
                 if !batches.isEmpty, size > bytesMax { break }

@@ -20,10 +20,6 @@ extension Log {
         public var segments = 0
         public var bytes: UInt64 = 0
 
-        public init(segments: Int = 0, bytes: UInt64 = 0) {
-            self.segments = segments
-            self.bytes = bytes
-        }
     }
 
     /// All segments, oldest first.
@@ -63,11 +59,7 @@ extension Log {
     /// - Parameter olderThan: Seconds since 1970.
     public func purge(through: LSN, olderThan: UInt64) throws(WALError) -> Purged {
         let removed = monitor.withLock { $0.purge(through: through, olderThan: olderThan) }
-        do throws(DiskError) {
-            try store.remove(removed.map(\.first))
-        } catch {
-            throw WALError(error)
-        }
+        try store.remove(removed.map(\.first))
         return Purged(segments: removed.count, bytes: removed.reduce(0) { $0 + $1.fileBytes })
     }
 }

@@ -31,23 +31,8 @@ public final class Log: Sendable {
     let hints = ReadHints()
     private let writer: LogWriter
     private let requests = Mutex<Void>(())
-    private let thread: Mutex<Thread?>
+    private let thread: Mutex<JoinableThread?>
     private let writesItself: Bool
-
-    /// Opens the log in `directory`, which exists and is this process's alone; an empty one becomes a new log.
-    /// - Parameters:
-    ///   - committed: an LSN known to be committed *and durable here*: nothing up to it is ever cut, and none of it
-    /// may be missing.
-    ///   - onDurable: called on the log's thread after each sync; it must not call ``truncate(after:)``,
-    /// ``reset(to:)`` or ``close()``.
-    public static func open(
-        directory: String, options: Options, committed: LSN, logger: Logger,
-        onDurable: @escaping @Sendable (DurableNotice) -> Void
-    ) throws(WALError) -> (log: Log, recovery: Recovery) {
-        try open(
-            directory: directory, options: options, committed: committed, logger: logger, disk: PosixDisk(),
-            onDurable: onDurable)
-    }
 
     /// Opens or creates the log in `directory`, which must exist and be used by this process only.
     /// - Parameter committed: An LSN known to be committed and durable locally. Entries up to it must exist and are
@@ -56,7 +41,7 @@ public final class Log: Sendable {
     /// - Parameter onDurable: Called on the writer thread after each sync. It must not truncate, reset or close the
     ///   log.
     package static func open(
-        directory: String, options: Options, committed: LSN, logger: Logger, disk: any Disk,
+        directory: String, options: Options, committed: LSN, logger: Logger, disk: any Disk = PosixDisk(),
         writesItself: Bool = true, onDurable: @escaping @Sendable (DurableNotice) -> Void
     ) throws(WALError) -> (log: Log, recovery: Recovery) {
         let store = SegmentStore(disk: disk, directory: directory, options: options)
@@ -81,7 +66,7 @@ public final class Log: Sendable {
             thread = Mutex(nil)
             return
         }
-        guard let thread = Thread({ [writer] in writer.run() }) else {
+        guard let thread = JoinableThread({ [writer] in writer.run() }) else {
             throw .io(operation: "pthread_create", path: store.directory, errno: 0)
         }
         self.thread = Mutex(thread)
@@ -170,14 +155,10 @@ public final class Log: Sendable {
             try monitor.withLock { state throws(WALError) in try state.checkRunning() }
             return try writer.carryOut(request)
         }
-        let outcome: Result<Void, WALError> = requests.withLock { _ in
-            do throws(WALError) {
-                try monitor.withLock { state throws(WALError) in
-                    try state.checkRunning()
-                    state.request = request
-                }
-            } catch {
-                return .failure(error)
+        let outcome = try requests.withLock { _ throws(WALError) -> Result<Void, WALError> in
+            try monitor.withLock { state throws(WALError) in
+                try state.checkRunning()
+                state.request = request
             }
             monitor.wakeAll()
             return monitor.withLock(when: { $0.outcome != nil }) { state in

@@ -82,17 +82,13 @@ struct LogScan: Sendable {
     func scanner(
         of segment: Segment, layout: UInt64, from offset: UInt64, windowBytes: Int = LogScan.windowBytes
     ) throws(WALError) -> BatchScanner {
-        do throws(DiskError) {
-            let file = try files.file(segment.first, layout: layout, store: store)
-            return BatchScanner(
-                file, from: offset, to: segment.end, windowBytes: windowBytes, cipher: store.options.cipher)
-        } catch {
-            throw WALError(error)
-        }
+        let file = try files.file(segment.first, layout: layout, store: store)
+        return BatchScanner(
+            file, from: offset, to: segment.end, windowBytes: windowBytes, cipher: store.options.cipher)
     }
 
     func peek(_ scanner: inout BatchScanner, _ segment: Segment) throws(WALError) -> BatchHeader? {
-        do throws(BatchScanner.Fault) {
+        do throws(WALError) {
             return try scanner.peekHeader()
         } catch {
             throw error.reading(segment, at: scanner.offset)
@@ -100,24 +96,13 @@ struct LogScan: Sendable {
     }
 }
 
-extension BatchScanner.Fault {
+extension WALError {
     /// Converts a scan failure into an error that names the segment, offset and LSN.
     /// - Parameter lsn: The entry expected at `offset`. Defaults to the nearest indexed one.
     func reading(_ segment: Segment, at offset: UInt64, lsn: LSN? = nil) -> WALError {
-        switch self {
-        case .disk(let error): WALError(error)
-        case .batch(let fault):
-            .corrupt(
-                segment: segment.name, offset: offset, lsn: lsn ?? segment.start(before: offset).lsn, reason: "\(fault)"
-            )
-        }
-    }
-}
-
-extension Segment {
-    /// The segment's last index point at or before the file offset `offset`.
-    func start(before offset: UInt64) -> ScanStart {
-        guard let point = index.lastPoint(where: { index.points[$0].offset <= offset }) else { return beginning }
-        return start(at: point)
+        guard case .invalidBatch(let fault) = self else { return self }
+        let nearest = segment.lastStart { segment.index.points[$0].offset <= offset }
+        return .corrupt(
+            segment: segment.name, offset: offset, lsn: lsn ?? nearest.lsn, reason: "\(fault)")
     }
 }

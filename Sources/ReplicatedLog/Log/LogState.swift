@@ -72,6 +72,11 @@ struct LogState: Sendable {
         if isClosing { throw .closed }
     }
 
+    /// Throws unless `lsn` is an entry of the log or its base.
+    func checkInRange(_ lsn: LSN) throws(WALError) {
+        if lsn != base { try checkReadable(lsn) }
+    }
+
     func checkReadable(_ lsn: LSN) throws(WALError) {
         if lsn <= base { throw .purged(requested: lsn, first: base.next) }
         if lsn > last { throw .beyondEnd(requested: lsn, last: last) }

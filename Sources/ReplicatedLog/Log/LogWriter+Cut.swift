@@ -8,7 +8,7 @@ extension LogWriter {
         let plan = try planCut(after: after)
         let removed = monitor.withLock { state in state.cut(plan) }
         guard let place = plan.place else { return }
-        do throws(DiskError) {
+        do throws(WALError) {
             try store.remove(removed.reversed())
             if !removed.isEmpty { file = try store.open(place.first) }
             zeroedEnd = 0
@@ -16,15 +16,14 @@ extension LogWriter {
             let size = try file.size()
             monitor.withLock { $0.segments[$0.segments.count - 1].fileBytes = size }
         } catch {
-            let failure = WALError(error)
-            fail(failure)
-            throw failure
+            fail(error)
+            throw error
         }
     }
 
     /// Removes all entries and restarts the log after `baseline`.
     func reset(to baseline: Baseline) throws(WALError) {
-        do throws(DiskError) {
+        do throws(WALError) {
             let firsts = monitor.withLock { $0.segments.map(\.first) }
             try store.remove(firsts.reversed())
             let header = SegmentHeader(
@@ -35,16 +34,14 @@ extension LogWriter {
             zeroedEnd = 0
             monitor.withLock { $0.reset(to: created.segment) }
         } catch {
-            let failure = WALError(error)
-            fail(failure)
-            throw failure
+            fail(error)
+            throw error
         }
     }
 
     private func planCut(after: LSN) throws(WALError) -> CutPlan {
         let (view, durable) = try monitor.withLock { state throws(WALError) in
-            if after < state.base { throw .purged(requested: after, first: state.base.next) }
-            if after > state.last { throw .beyondEnd(requested: after, last: state.last) }
+            try state.checkInRange(after)
             if let batch = state.recent.batch(holding: after), batch.last != after {
                 throw .notOnBatchBoundary(after: after, batchFirst: batch.first, batchLast: batch.last)
             }

@@ -152,8 +152,7 @@ final class LogWriter: @unchecked Sendable {
         let (segment, layout) = monitor.withLock { ($0.segments[$0.segments.count - 1], $0.layout) }
         guard segment.first != keyedSegment || key?.masterID != master?.id else { return }
         var scanner = try scan.scanner(of: segment, layout: layout, from: segment.beginning.offset)
-        let first: Batch?
-        do throws(DiskError) { first = try scanner.nextWithRows() } catch { throw WALError(error) }
+        let first = try scanner.nextWithRows()
         if let first, first.keyID != master?.id || first.header.encryption == .masterKey { try roll() }
         key = master.map(SegmentKey.init)
         keyedSegment = monitor.withLock { $0.segments.last?.first }
@@ -174,12 +173,8 @@ final class LogWriter: @unchecked Sendable {
         let end = offset + buffers.reduce(0) { $0 + UInt64($1.readableBytes) }
         if end > zeroedEnd { zeroedEnd = end + padding(after: end, in: &buffers) }
         let start = ContinuousClock.now
-        do throws(DiskError) {
-            try file.write(buffers, at: offset)
-            if options.fsync { try file.syncData() }
-        } catch {
-            throw WALError(error)
-        }
+        try file.write(buffers, at: offset)
+        if options.fsync { try file.syncData() }
         let time = ContinuousClock.now - start
         monitor.withLock { $0.publish(pending, queuedBytes: pendingBytes, time: time, options: options) }
         pending.removeAll(keepingCapacity: true)
@@ -200,19 +195,15 @@ final class LogWriter: @unchecked Sendable {
             (state.segments[state.segments.count - 1], state.written, state.durable)
         }
         var segment = full
-        do throws(DiskError) {
-            if segment.sealedAt == nil { try store.seal(&segment, file: file, history: history) }
-            let header = SegmentHeader(
-                first: durable.next, previousTerm: segment.lastTerm, created: options.nowSeconds, history: history)
-            let created = try store.create(header)
-            file = created.file
-            zeroedEnd = 0
-            monitor.withLock { state in
-                state.segments[state.segments.count - 1] = segment
-                state.segments.append(created.segment)
-            }
-        } catch {
-            throw WALError(error)
+        if segment.sealedAt == nil { try store.seal(&segment, file: file, history: history) }
+        let header = SegmentHeader(
+            first: durable.next, previousTerm: segment.lastTerm, created: options.nowSeconds, history: history)
+        let created = try store.create(header)
+        file = created.file
+        zeroedEnd = 0
+        monitor.withLock { state in
+            state.segments[state.segments.count - 1] = segment
+            state.segments.append(created.segment)
         }
     }
 
@@ -230,8 +221,7 @@ final class LogWriter: @unchecked Sendable {
     }
 
     private func answer(_ request: Request) {
-        let outcome: Result<Void, WALError>
-        do throws(WALError) { outcome = .success(try carryOut(request)) } catch { outcome = .failure(error) }
+        let outcome = Result { () throws(WALError) in try carryOut(request) }
         monitor.withLock { state in
             state.request = nil
             state.outcome = outcome

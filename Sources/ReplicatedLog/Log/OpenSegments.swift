@@ -15,7 +15,7 @@ final class OpenSegments: Sendable {
 
     init(filesMax: Int) { self.filesMax = max(filesMax, 1) }
 
-    func file(_ first: LSN, layout: UInt64, store: SegmentStore) throws(DiskError) -> any DiskFile {
+    func file(_ first: LSN, layout: UInt64, store: SegmentStore) throws(WALError) -> any DiskFile {
         if let known = entries.withLock({ $0.use(first, layout) }) { return known }
         let file = try store.open(first)
         entries.withLock { entries in

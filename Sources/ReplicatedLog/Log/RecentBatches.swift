@@ -34,11 +34,6 @@ struct RecentBatches: Sendable {
         }
     }
 
-    mutating func removeAll() {
-        batches.removeAll()
-        bytes = 0
-    }
-
     func batch(holding lsn: LSN) -> Batch? { index(of: lsn).map { batches[offset: $0] } }
 
     /// Returns the batch that contains `lsn` and following ones, up to `bytesMax` in total; nil on a cache miss.
@@ -84,8 +79,4 @@ struct RecentBatches: Sendable {
         copy.writeImmutableBuffer(batch.bytes)
         return Batch(header: batch.header, bytes: copy)
     }
-}
-
-extension CircularBuffer {
-    fileprivate subscript(offset offset: Int) -> Element { self[index(startIndex, offsetBy: offset)] }
 }

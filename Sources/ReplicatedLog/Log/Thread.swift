@@ -1,57 +1,30 @@
-#if canImport(Darwin)
-    import Darwin
-#elseif canImport(Musl)
-    import Musl
-#else
-    import Glibc
-#endif
+import Glibc
 
-/// A thread of our own, for work that blocks in system calls.
-struct Thread: Sendable {
-    #if canImport(Darwin)
-        // An opaque handle that any thread may use.
-        private nonisolated(unsafe) let handle: pthread_t
-    #else
-        private let handle: pthread_t
-    #endif
+/// A dedicated thread for work that blocks in system calls. Unlike Foundation's, it can be joined and reports a failed
+/// start.
+struct JoinableThread: Sendable {
+    private var handle = pthread_t()
 
-    private final class Work {
+    private final class ClosureBox {
         let body: @Sendable () -> Void
         init(_ body: @escaping @Sendable () -> Void) { self.body = body }
     }
 
-    /// Nil when the system gives no thread.
+    /// Starts the thread. Fails if `pthread_create` does.
     init?(_ body: @escaping @Sendable () -> Void) {
-        let work = Unmanaged.passRetained(Work(body))
-        #if canImport(Darwin)
-            var thread: pthread_t?
-        #else
-            var thread = pthread_t()
-        #endif
+        let box = Unmanaged.passRetained(ClosureBox(body))
         let result = pthread_create(
-            &thread, nil,
+            &handle, nil,
             { context in
-                #if canImport(Darwin)
-                    Unmanaged<Work>.fromOpaque(context).takeRetainedValue().body()
-                #else
-                    if let context { Unmanaged<Work>.fromOpaque(context).takeRetainedValue().body() }
-                #endif
+                if let context { Unmanaged<ClosureBox>.fromOpaque(context).takeRetainedValue().body() }
                 return nil
-            }, work.toOpaque())
-        #if canImport(Darwin)
-            guard result == 0, let thread else {
-                work.release()
-                return nil
-            }
-        #else
-            guard result == 0 else {
-                work.release()
-                return nil
-            }
-        #endif
-        handle = thread
+            }, box.toOpaque())
+        guard result == 0 else {
+            box.release()
+            return nil
+        }
     }
 
-    /// Waits for the end of the thread. Once only.
+    /// Waits for the thread to exit. Call it only once.
     func join() { pthread_join(handle, nil) }
 }

@@ -43,12 +43,8 @@ struct LogRecovery {
 
     private func load() throws(WALError) -> Prefix {
         let firsts: [LSN]
-        do throws(DiskError) {
-            try store.removeUnfinished()
-            firsts = try store.list()
-        } catch {
-            throw WALError(error)
-        }
+        try store.removeUnfinished()
+        firsts = try store.list()
         let loader = SegmentLoader(store: store)
         var prefix = Prefix()
         for (index, first) in firsts.enumerated() {
@@ -103,13 +99,9 @@ struct LogRecovery {
 
     private func cutDamage(_ prefix: inout Prefix) throws(WALError) -> Recovery.Cut? {
         guard let damage = prefix.damage else { return nil }
-        do throws(DiskError) {
-            try store.remove(prefix.rest.reversed())
-            if let newest = prefix.segments.last, newest.first == damage.segment, let file = prefix.file {
-                try store.cut(file, to: newest.end)
-            }
-        } catch {
-            throw WALError(error)
+        try store.remove(prefix.rest.reversed())
+        if let newest = prefix.segments.last, newest.first == damage.segment, let file = prefix.file {
+            try store.cut(file, to: newest.end)
         }
         return Recovery.Cut(
             segment: Segment.name(damage.segment), offset: damage.what.offset,
@@ -118,41 +110,33 @@ struct LogRecovery {
     }
 
     private func openNewest(_ prefix: inout Prefix) throws(WALError) -> any DiskFile {
-        do throws(DiskError) {
-            if let file = prefix.file {
-                let newest = prefix.segments.count - 1
-                if prefix.segments[newest].sealedAt == nil { try reserveIfPossible(file) }
-                prefix.segments[newest].fileBytes = try file.size()
-                return file
-            }
-            let header = SegmentHeader(
-                first: LSN(1), previousTerm: .zero, created: store.options.nowSeconds, history: History())
-            let created = try store.create(header)
-            prefix.segments = [created.segment]
-            return created.file
-        } catch {
-            throw WALError(error)
+        if let file = prefix.file {
+            let newest = prefix.segments.count - 1
+            if prefix.segments[newest].sealedAt == nil { try reserveIfPossible(file) }
+            prefix.segments[newest].fileBytes = try file.size()
+            return file
         }
+        let header = SegmentHeader(
+            first: LSN(1), previousTerm: .zero, created: store.options.nowSeconds, history: History())
+        let created = try store.create(header)
+        prefix.segments = [created.segment]
+        return created.file
     }
 
     /// Rewrites and syncs the active segment's tail. Only older segments and entries up to `committed` are known to
     /// have been synced.
     private func confirm(_ newest: Segment, _ file: any DiskFile) throws(WALError) {
         let start = committed < newest.last ? newest.start(for: committed.next).offset : newest.end
-        do throws(DiskError) {
-            try store.confirm(file, from: start, to: newest.sealedAt == nil ? newest.end : newest.fileBytes)
-        } catch {
-            throw WALError(error)
-        }
+        try store.confirm(file, from: start, to: newest.sealedAt == nil ? newest.end : newest.fileBytes)
     }
 
     /// On a full disk the log must still open, so that old segments can be purged.
-    private func reserveIfPossible(_ file: any DiskFile) throws(DiskError) {
-        do throws(DiskError) {
+    private func reserveIfPossible(_ file: any DiskFile) throws(WALError) {
+        do throws(WALError) {
             try store.reserve(file)
         } catch {
-            guard error.isDiskFull else { throw error }
-            logger.warning("write-ahead log: no space to reserve: \(WALError(error))")
+            guard case .diskFull = error else { throw error }
+            logger.warning("write-ahead log: no space to reserve: \(error)")
         }
     }
 
@@ -186,16 +170,11 @@ struct LogRecovery {
 
     private func membership(at lsn: LSN, in segment: Segment) throws(WALError) -> MembershipRecord {
         let start = segment.start(for: lsn).offset
-        let file: any DiskFile
-        do throws(DiskError) {
-            file = try store.open(segment.first)
-        } catch {
-            throw WALError(error)
-        }
+        let file = try store.open(segment.first)
         var scanner = BatchScanner(
             file, from: start, to: segment.end, windowBytes: Self.membershipWindowBytes, cipher: nil)
         let batch: Batch?
-        do throws(BatchScanner.Fault) {
+        do throws(WALError) {
             while let header = try scanner.peekHeader(), header.first < lsn { scanner.skip(header) }
             batch = try scanner.next()
         } catch {

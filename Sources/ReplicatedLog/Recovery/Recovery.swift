@@ -16,27 +16,6 @@ public struct Recovery: Sendable {
     public let cut: Cut?
     public let duration: Duration
 
-    /// The report for an empty log that starts at `baseline`.
-    init(empty baseline: Baseline) {
-        self.init(
-            base: baseline.position.lsn, baseTerm: baseline.position.term, termRuns: [], last: baseline.position.lsn,
-            memberships: [], state: baseline.state, cut: nil, duration: .zero)
-    }
-
-    init(
-        base: LSN, baseTerm: Term, termRuns: [TermRun], last: LSN, memberships: [MembershipRecord], state: GTIDState,
-        cut: Cut?, duration: Duration
-    ) {
-        self.base = base
-        self.baseTerm = baseTerm
-        self.termRuns = termRuns
-        self.last = last
-        self.memberships = memberships
-        self.state = state
-        self.cut = cut
-        self.duration = duration
-    }
-
     public struct Cut: Hashable, Sendable, CustomStringConvertible {
         /// The name of the segment file with the first invalid batch.
         public let segment: String
@@ -53,5 +32,14 @@ public struct Recovery: Sendable {
             "cut after LSN \(after): \(bytes) bytes of \(segment) from offset \(offset) on (\(reason))"
                 + (segmentsRemoved > 0 ? ", and \(segmentsRemoved) later segments" : "")
         }
+    }
+}
+
+extension Recovery {
+    /// The report for an empty log that starts at `baseline`.
+    init(empty baseline: Baseline) {
+        self.init(
+            base: baseline.position.lsn, baseTerm: baseline.position.term, termRuns: [], last: baseline.position.lsn,
+            memberships: [], state: baseline.state, cut: nil, duration: .zero)
     }
 }

@@ -1,14 +1,7 @@
 import ClusterCore
 import Cryptography
+import Glibc
 import NIOCore
-
-#if canImport(Darwin)
-    import Darwin
-#elseif canImport(Musl)
-    import Musl
-#else
-    import Glibc
-#endif
 
 /// Loads and validates one segment file during recovery.
 struct SegmentLoader {
@@ -34,18 +27,9 @@ struct SegmentLoader {
 
     /// Loads the segment that starts at `first`. Returns a failure if even its header is corrupt.
     func load(_ first: LSN) throws(WALError) -> Result<Loaded, Damage> {
-        let file: any DiskFile
-        let size: UInt64
-        let beginning: ByteBuffer
-        do throws(DiskError) {
-            file = try store.open(first)
-            size = try file.size()
-            let block = try file.read(at: 0, length: SegmentHeader.blockBytes)
-            let length = SegmentHeader.headerBytes(firstBlock: block)
-            beginning = length > block.readableBytes ? try file.read(at: 0, length: length) : block
-        } catch {
-            throw WALError(error)
-        }
+        let file = try store.open(first)
+        let size = try file.size()
+        let beginning = try SegmentHeader.bytes(in: file)
         let header: SegmentHeader
         do throws(SegmentHeader.Fault) {
             header = try SegmentHeader(reading: beginning)
@@ -68,19 +52,11 @@ struct SegmentLoader {
     ) throws(WALError) -> Loaded? {
         let footBytes = UInt64(SegmentTrailer.footBytes)
         guard size >= UInt64(header.headerBytes) + footBytes else { return nil }
-        do throws(DiskError) {
-            let foot = try file.read(at: size - footBytes, length: Int(footBytes))
-            guard let length = SegmentTrailer.length(foot: foot), UInt64(length) <= size else { return nil }
-            let start = size - UInt64(length)
-            guard let trailer = SegmentTrailer(reading: try file.read(at: start, length: length)),
-                trailer.describes(header, end: start), let point = trailer.index.points.indices.last
-            else { return nil }
-            var segment = Segment(header: header, fileBytes: size)
-            segment.adopt(trailer)
-            return Loaded(segment: segment, history: trailer.index.history(at: point), file: file, damage: nil)
-        } catch {
-            throw WALError(error)
-        }
+        let foot = try file.read(at: size - footBytes, length: Int(footBytes))
+        guard let length = SegmentTrailer.length(foot: foot), UInt64(length) <= size else { return nil }
+        let trailer = try file.read(at: size - UInt64(length), length: length)
+        guard let segment = SegmentTrailer.decode(trailer, header: header, fileBytes: size) else { return nil }
+        return Loaded(segment: segment, history: segment.start(for: segment.last.next).history, file: file, damage: nil)
     }
 
     /// Loads a segment by reading and verifying every batch.
@@ -91,7 +67,7 @@ struct SegmentLoader {
         var scanner = BatchScanner(file, from: segment.end, to: size, windowBytes: Self.windowBytes, cipher: nil)
         var keys: Set<KeyID> = []
         var fault: BatchFault?
-        do throws(BatchScanner.Fault) {
+        do throws(WALError) {
             while let batch = try scanner.nextStored() {
                 guard batch.first == segment.last.next, batch.term >= segment.lastTerm else {
                     fault = .discontinuous(expected: segment.last.next, found: batch.first, term: batch.term)
@@ -101,12 +77,11 @@ struct SegmentLoader {
                 segment.take(batch.header, history: &history, indexIntervalBytes: store.options.indexIntervalBytes)
             }
         } catch {
-            switch error {
-            case .disk(let error): throw WALError(error)
-            case .batch(.newerVersion(let version)):
+            guard case .invalidBatch(let found) = error else { throw error }
+            if case .newerVersion(let version) = found {
                 throw .newerFormat(path: store.path(header.first), version: UInt32(version))
-            case .batch(let error): fault = error
             }
+            fault = found
         }
         if let unknown = keys.first(where: { store.options.cipher?.knows($0) != true }) {
             throw .unknownKey(path: store.path(header.first), key: unknown)
@@ -122,29 +97,13 @@ struct SegmentLoader {
     private func bytesInUse(_ file: any DiskFile, from start: UInt64, to end: UInt64) throws(WALError) -> UInt64? {
         var offset = start
         var result: UInt64?
-        do throws(DiskError) {
-            while offset < end {
-                let chunk = try file.read(at: offset, length: Int(min(UInt64(Self.windowBytes), end - offset)))
-                if chunk.readableBytes == 0 { break }
-                if let used = chunk.bytesInUse { result = offset - start + UInt64(used) }
-                offset += UInt64(chunk.readableBytes)
-            }
-        } catch {
-            throw WALError(error)
+        while offset < end {
+            let chunk = try file.read(at: offset, length: Int(min(UInt64(Self.windowBytes), end - offset)))
+            if chunk.readableBytes == 0 { break }
+            if let used = chunk.bytesInUse { result = offset - start + UInt64(used) }
+            offset += UInt64(chunk.readableBytes)
         }
         return result
-    }
-}
-
-extension Segment {
-    fileprivate mutating func adopt(_ trailer: SegmentTrailer) {
-        index = trailer.index
-        end = trailer.end
-        last = trailer.last
-        termRuns = trailer.termRuns
-        memberships = trailer.memberships
-        sealedAt = trailer.sealedAt
-        appendedMs = trailer.sealedAt * 1_000
     }
 }
 

@@ -18,11 +18,6 @@ struct BatchScanner {
     private var isSparse = false
     private static let sparseBytes = 4096
 
-    enum Fault: Error {
-        case disk(DiskError)
-        case batch(BatchFault)
-    }
-
     init(_ file: any DiskFile, from offset: UInt64, to end: UInt64, windowBytes: Int, cipher: LogCipher?) {
         self.file = file
         self.offset = offset
@@ -33,7 +28,7 @@ struct BatchScanner {
     }
 
     /// Returns the next batch's header without advancing; nil at the end.
-    mutating func peekHeader() throws(Fault) -> BatchHeader? {
+    mutating func peekHeader() throws(WALError) -> BatchHeader? {
         guard offset < end else { return nil }
         var needed = BatchHeader.prefixBytes
         while true {
@@ -42,7 +37,7 @@ struct BatchScanner {
                 return try BatchHeader(peeking: window, at: Int(offset - windowStart))
             } catch {
                 guard case .incomplete(let more, let available) = error, more > needed, available >= needed else {
-                    throw .batch(error)
+                    throw .invalidBatch(error)
                 }
                 needed = more
             }
@@ -56,7 +51,7 @@ struct BatchScanner {
     }
 
     /// The next batch, verified and decrypted; nil at the end.
-    mutating func next() throws(Fault) -> Batch? {
+    mutating func next() throws(WALError) -> Batch? {
         let start = offset
         guard let batch = try nextStored() else { return nil }
         guard let keyID = batch.keyID else { return batch }
@@ -65,12 +60,12 @@ struct BatchScanner {
             return try cipher.open(batch)
         } catch {
             offset = start
-            throw .batch(error)
+            throw .invalidBatch(error)
         }
     }
 
     /// The next batch, verified but not decrypted, as a slice of the read buffer; nil at the end.
-    mutating func nextStored() throws(Fault) -> Batch? {
+    mutating func nextStored() throws(WALError) -> Batch? {
         guard let header = try peekHeader() else { return nil }
         try fill(header.batchBytes)
         do throws(BatchFault) {
@@ -78,32 +73,28 @@ struct BatchScanner {
             offset += UInt64(header.batchBytes)
             return batch
         } catch {
-            throw .batch(error)
+            throw .invalidBatch(error)
         }
     }
 
     /// The next batch that contains user data, not decrypted; nil after the last valid batch.
-    mutating func nextWithRows() throws(DiskError) -> Batch? {
-        do throws(Fault) {
+    mutating func nextWithRows() throws(WALError) -> Batch? {
+        do throws(WALError) {
             while let batch = try nextStored() {
                 if batch.kind.holdsRows { return batch }
             }
         } catch {
-            if case .disk(let error) = error { throw error }
+            guard case .invalidBatch = error else { throw error }
         }
         return nil
     }
 
     /// Ensures that the read buffer holds `needed` bytes from `offset`, or all that remain.
-    private mutating func fill(_ needed: Int) throws(Fault) {
+    private mutating func fill(_ needed: Int) throws(WALError) {
         let windowEnd = windowStart + UInt64(window.readableBytes)
         if offset >= windowStart, offset + UInt64(needed) <= windowEnd { return }
         let length = min(UInt64(max(needed, isSparse ? Self.sparseBytes : windowBytes)), end - offset)
-        do throws(DiskError) {
-            window = try file.read(at: offset, length: Int(length))
-        } catch {
-            throw .disk(error)
-        }
+        window = try file.read(at: offset, length: Int(length))
         windowStart = offset
     }
 }

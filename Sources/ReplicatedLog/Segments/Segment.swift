@@ -23,13 +23,6 @@ struct Segment: Sendable {
     /// How many membership LSNs a segment tracks: enough that a committed one survives any truncation.
     static let membershipsMax = 64
 
-    init(header: SegmentHeader, fileBytes: UInt64) {
-        self.header = header
-        self.fileBytes = fileBytes
-        end = UInt64(header.headerBytes)
-        last = header.first.previous
-    }
-
     var first: LSN { header.first }
     var isEmpty: Bool { last < first }
     var lastTerm: Term { termRuns.last?.term ?? header.previousTerm }
@@ -54,17 +47,19 @@ struct Segment: Sendable {
     }
 
     /// The nearest index point at or before `lsn`, from which a scan can start.
-    func start(for lsn: LSN) -> ScanStart {
-        guard let point = index.lastPoint(where: { index.points[$0].lsn <= lsn }) else { return beginning }
-        return start(at: point)
-    }
+    func start(for lsn: LSN) -> ScanStart { lastStart { index.points[$0].lsn <= lsn } }
 
     var beginning: ScanStart {
         ScanStart(lsn: first, offset: UInt64(header.headerBytes), history: header.history)
     }
 
-    func start(at point: Int) -> ScanStart {
-        ScanStart(lsn: index.points[point].lsn, offset: index.points[point].offset, history: index.history(at: point))
+    /// The last index point that satisfies `isBefore`, which must hold for a prefix of the points; the segment's
+    /// beginning if none does.
+    func lastStart(where isBefore: (Int) -> Bool) -> ScanStart {
+        let point = partitionPoint(index.points.count, isBefore) - 1
+        guard point >= 0 else { return beginning }
+        return ScanStart(
+            lsn: index.points[point].lsn, offset: index.points[point].offset, history: index.history(at: point))
     }
 
     static func name(_ first: LSN) -> String {
@@ -86,4 +81,11 @@ struct ScanStart: Sendable {
     let lsn: LSN
     let offset: UInt64
     let history: History
+}
+
+extension Segment {
+    /// A segment without batches.
+    init(header: SegmentHeader, fileBytes: UInt64) {
+        self.init(header: header, end: UInt64(header.headerBytes), last: header.first.previous, fileBytes: fileBytes)
+    }
 }

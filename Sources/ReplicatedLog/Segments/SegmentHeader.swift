@@ -31,6 +31,13 @@ struct SegmentHeader: Hashable, Sendable {
         return min(Int(length), headerBytesMax)
     }
 
+    /// Reads the bytes of a segment file's header, or as many of them as exist.
+    static func bytes(in file: any DiskFile) throws(WALError) -> ByteBuffer {
+        let block = try file.read(at: 0, length: blockBytes)
+        let length = headerBytes(firstBlock: block)
+        return length > block.readableBytes ? try file.read(at: 0, length: length) : block
+    }
+
     func encoded() -> ByteBuffer {
         let marks = history.frontier.marks
         var buffer = ByteBufferAllocator().buffer(capacity: headerBytes)
@@ -55,45 +62,6 @@ struct SegmentHeader: Hashable, Sendable {
         case newerVersion(UInt32)
     }
 
-    init(first: LSN, previousTerm: Term, created: UInt64, history: History) {
-        self.first = first
-        self.previousTerm = previousTerm
-        self.created = created
-        self.history = history
-    }
-
-    /// - Parameter buffer: The file's first ``headerBytes(firstBlock:)`` bytes, or fewer if it is truncated.
-    init(reading buffer: ByteBuffer) throws(Fault) {
-        var fields = buffer
-        guard let magic = fields.readInteger(endianness: .little, as: UInt64.self), magic == Self.magic else {
-            throw .damaged("no segment header")
-        }
-        guard let version = fields.readInteger(endianness: .little, as: UInt32.self),
-            let headerBytes = fields.readInteger(endianness: .little, as: UInt32.self),
-            let first = fields.readInteger(endianness: .little, as: UInt64.self),
-            let previousTerm = fields.readInteger(endianness: .little, as: UInt64.self),
-            let created = fields.readInteger(endianness: .little, as: UInt64.self),
-            let isOpen = fields.readInteger(endianness: .little, as: UInt32.self),
-            let markCount = fields.readInteger(endianness: .little, as: UInt32.self),
-            markCount <= GTIDFrontier.marksMax, let run = fields.readOpenRun()
-        else { throw .damaged("the segment header is cut off") }
-        let covered = Self.fixedBytes + Int(markCount) * Self.markBytes
-        guard buffer.readableBytes >= covered + 4 else { throw .damaged("the segment header is cut off") }
-        guard
-            buffer.little(UInt32.self, at: buffer.readerIndex + covered)
-                == buffer.checksum(at: buffer.readerIndex, length: covered)
-        else { throw .damaged("the segment header's checksum is wrong") }
-        guard version == Self.version else { throw .newerVersion(version) }
-        var marks: [GTID] = []
-        marks.reserveCapacity(Int(markCount))
-        for _ in 0..<markCount { if let mark = fields.readGTID() { marks.append(mark) } }
-        self.init(
-            first: LSN(first), previousTerm: Term(previousTerm), created: created,
-            history: History(frontier: GTIDFrontier(marks: marks), open: isOpen == 0 ? nil : run))
-        guard self.first > .zero, self.first < .limit, Int(headerBytes) == self.headerBytes else {
-            throw .damaged("the segment header makes no sense")
-        }
-    }
 }
 
 extension ByteBuffer {
@@ -123,5 +91,39 @@ extension ByteBuffer {
             let first = readInteger(endianness: .little, as: UInt64.self)
         else { return nil }
         return UnfinishedTransaction(gtid: gtid, term: Term(term), first: LSN(first))
+    }
+}
+
+extension SegmentHeader {
+    /// - Parameter buffer: The file's first ``headerBytes(firstBlock:)`` bytes, or fewer if it is truncated.
+    init(reading buffer: ByteBuffer) throws(Fault) {
+        var fields = buffer
+        guard let magic = fields.readInteger(endianness: .little, as: UInt64.self), magic == Self.magic else {
+            throw .damaged("no segment header")
+        }
+        guard let version = fields.readInteger(endianness: .little, as: UInt32.self),
+            let headerBytes = fields.readInteger(endianness: .little, as: UInt32.self),
+            let first = fields.readInteger(endianness: .little, as: UInt64.self),
+            let previousTerm = fields.readInteger(endianness: .little, as: UInt64.self),
+            let created = fields.readInteger(endianness: .little, as: UInt64.self),
+            let isOpen = fields.readInteger(endianness: .little, as: UInt32.self),
+            let markCount = fields.readInteger(endianness: .little, as: UInt32.self),
+            markCount <= GTIDFrontier.marksMax, let run = fields.readOpenRun()
+        else { throw .damaged("the segment header is cut off") }
+        let covered = Self.fixedBytes + Int(markCount) * Self.markBytes
+        guard buffer.readableBytes >= covered + 4 else { throw .damaged("the segment header is cut off") }
+        guard buffer.hasChecksum(at: buffer.readerIndex, length: covered) else {
+            throw .damaged("the segment header's checksum is wrong")
+        }
+        guard version == Self.version else { throw .newerVersion(version) }
+        var marks: [GTID] = []
+        marks.reserveCapacity(Int(markCount))
+        for _ in 0..<markCount { if let mark = fields.readGTID() { marks.append(mark) } }
+        self.init(
+            first: LSN(first), previousTerm: Term(previousTerm), created: created,
+            history: History(frontier: GTIDFrontier(marks: marks), open: isOpen == 0 ? nil : run))
+        guard self.first > .zero, self.first < .limit, Int(headerBytes) == self.headerBytes else {
+            throw .damaged("the segment header makes no sense")
+        }
     }
 }

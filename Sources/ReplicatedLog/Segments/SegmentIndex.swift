@@ -82,12 +82,6 @@ struct SegmentIndex: Hashable, Sendable {
         return History(frontier: GTIDFrontier(marks: marks), open: point.run < 0 ? nil : runs[Int(point.run)])
     }
 
-    /// Binary search for the last index point that satisfies `isBefore`, which must hold for a prefix of the points;
-    /// nil if none does.
-    func lastPoint(where isBefore: (Int) -> Bool) -> Int? {
-        let end = partitionPoint(points.count, isBefore)
-        return end == 0 ? nil : end - 1
-    }
 }
 
 /// How many of the first `count` indices satisfy `isBefore`, which must hold for a first part of them only.

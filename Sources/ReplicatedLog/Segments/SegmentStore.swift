@@ -12,12 +12,12 @@ struct SegmentStore: Sendable {
     func path(_ first: LSN) -> String { directory + "/" + Segment.name(first) }
 
     /// The first LSNs of all segment files, ascending. Read-only, so it is safe while the log is being written.
-    func list() throws(DiskError) -> [LSN] {
+    func list() throws(WALError) -> [LSN] {
         try disk.list(directory).compactMap { Segment.first(named: $0) }.sorted()
     }
 
     /// Removes temporary segment files left by a crash. Only the log's owner may call it, before creating segments.
-    func removeUnfinished() throws(DiskError) {
+    func removeUnfinished() throws(WALError) {
         for name in try disk.list(directory) where name.hasSuffix(".wal" + Self.unfinished) {
             try disk.remove(directory + "/" + name)
         }
@@ -25,13 +25,13 @@ struct SegmentStore: Sendable {
 
     /// Removes all segments, newest first, so that a crash leaves a prefix of the log.
     func removeAll() throws(WALError) {
-        do throws(DiskError) { try remove(try list().reversed()) } catch { throw WALError(error) }
+        try remove(try list().reversed())
     }
 
-    func open(_ first: LSN) throws(DiskError) -> any DiskFile { try disk.open(path(first), creating: false) }
+    func open(_ first: LSN) throws(WALError) -> any DiskFile { try disk.open(path(first), creating: false) }
 
     /// Creates a segment under a temporary name and renames it once synced, so that a segment file always has a header.
-    func create(_ header: SegmentHeader) throws(DiskError) -> (file: any DiskFile, segment: Segment) {
+    func create(_ header: SegmentHeader) throws(WALError) -> (file: any DiskFile, segment: Segment) {
         let path = path(header.first)
         let unfinished = try disk.open(path + Self.unfinished, creating: true)
         try unfinished.write([header.encoded()], at: 0)
@@ -44,25 +44,25 @@ struct SegmentStore: Sendable {
         return (file, Segment(header: header, fileBytes: try file.size()))
     }
 
-    func reserve(_ file: any DiskFile) throws(DiskError) {
+    func reserve(_ file: any DiskFile) throws(WALError) {
         if options.reservesSpace { try file.reserve(UInt64(options.segmentBytesMax)) }
     }
 
     /// Seals a segment: appends the trailer and releases unused preallocated space.
-    func seal(_ segment: inout Segment, file: any DiskFile, history: History) throws(DiskError) {
+    func seal(_ segment: inout Segment, file: any DiskFile, history: History) throws(WALError) {
         let sealedAt = options.nowSeconds
-        let trailer = SegmentTrailer(of: segment, history: history, sealedAt: sealedAt)
-        let bytes = trailer.encoded()
+        // A final index point records the GTID history with which the next segment begins.
+        segment.index.add(lsn: segment.last.next, offset: segment.end, history: history)
+        let bytes = SegmentTrailer.encode(segment, sealedAt: sealedAt)
         try file.write([bytes], at: segment.end)
         try file.truncate(to: segment.end + UInt64(bytes.readableBytes))
         if options.fsync { try file.syncAll() }
-        segment.index = trailer.index
         segment.sealedAt = sealedAt
         segment.fileBytes = segment.end + UInt64(bytes.readableBytes)
     }
 
     /// Durably truncates a segment file to `end` bytes. The rest reads as zeros, so that stale batches cannot reappear.
-    func cut(_ file: any DiskFile, to end: UInt64) throws(DiskError) {
+    func cut(_ file: any DiskFile, to end: UInt64) throws(WALError) {
         try file.truncate(to: end)
         try reserve(file)
         if options.fsync { try file.syncAll() }
@@ -72,7 +72,7 @@ struct SegmentStore: Sendable {
     ///
     /// The data may exist only in the page cache, if the previous process died before its sync or the sync failed.
     /// After a failed sync the kernel marks the pages clean, so another sync alone would not write them.
-    func confirm(_ file: any DiskFile, from start: UInt64, to end: UInt64) throws(DiskError) {
+    func confirm(_ file: any DiskFile, from start: UInt64, to end: UInt64) throws(WALError) {
         guard options.fsync else { return }
         var offset = start
         while offset < end {
@@ -88,7 +88,7 @@ struct SegmentStore: Sendable {
     private static let windowBytes: UInt64 = 1 << 20
 
     /// Removes segments, each durably before the next: a crash leaves no gap whatever order the file system chooses.
-    func remove(_ firsts: [LSN]) throws(DiskError) {
+    func remove(_ firsts: [LSN]) throws(WALError) {
         for first in firsts {
             try disk.remove(path(first))
             if options.fsync { try disk.syncDirectory(directory) }

@@ -3,106 +3,51 @@ import NIOCore
 
 /// The trailer of a sealed segment. It holds the index, so that recovery need not read the batches. The byte layout is
 /// in this module's README.
-struct SegmentTrailer: Sendable {
-    let first: LSN
-    let last: LSN
-    let end: UInt64
-    let sealedAt: UInt64
-    let index: SegmentIndex
-    let termRuns: [TermRun]
-    let memberships: [LSN]
-
+enum SegmentTrailer {
     static let magic: UInt64 = 0x3152_4C49_4154_5757  // "WWTAILR1", little-endian
     static let fixedBytes = 64
     /// The size of the trailer's last fields: checksum, trailer length and magic number.
     static let footBytes = 16
     static let trailerBytesMax = 64 << 20
 
-    init(of segment: Segment, history: History, sealedAt: UInt64) {
-        first = segment.first
-        last = segment.last
-        end = segment.end
-        self.sealedAt = sealedAt
-        var index = segment.index
-        // A final index point records the GTID history with which the next segment begins.
-        index.add(lsn: segment.last.next, offset: segment.end, history: history)
-        self.index = index
-        termRuns = segment.termRuns
-        memberships = segment.memberships
-    }
-
-    func encoded() -> ByteBuffer {
+    static func encode(_ segment: Segment, sealedAt: UInt64) -> ByteBuffer {
+        let index = segment.index
+        let counts = [
+            index.pairs.count, index.points.count, index.sequences.count, index.runs.count, segment.termRuns.count,
+            segment.memberships.count,
+        ]
         var buffer = ByteBuffer()
-        buffer.writeInteger(Self.magic, endianness: .little)
-        buffer.writeInteger(first.rawValue, endianness: .little)
-        buffer.writeInteger(last.rawValue, endianness: .little)
-        buffer.writeInteger(end, endianness: .little)
-        buffer.writeInteger(sealedAt, endianness: .little)
+        buffer.writeMultipleIntegers(
+            magic, segment.first.rawValue, segment.last.rawValue, segment.end, sealedAt, endianness: .little)
         for count in counts { buffer.writeInteger(UInt32(count), endianness: .little) }
-        for pair in index.pairs {
-            buffer.writeInteger(pair.domain, endianness: .little)
-            buffer.writeInteger(pair.server, endianness: .little)
-        }
+        for pair in index.pairs { buffer.writeMultipleIntegers(pair.domain, pair.server, endianness: .little) }
         for point in index.points {
-            buffer.writeInteger(point.lsn.rawValue, endianness: .little)
-            buffer.writeInteger(point.offset, endianness: .little)
-            buffer.writeInteger(point.sequencesStart, endianness: .little)
-            buffer.writeInteger(point.sequencesCount, endianness: .little)
-            buffer.writeInteger(point.run, endianness: .little)
+            buffer.writeMultipleIntegers(
+                point.lsn.rawValue, point.offset, point.sequencesStart, point.sequencesCount, point.run,
+                endianness: .little)
         }
         for sequence in index.sequences { buffer.writeInteger(sequence, endianness: .little) }
         for run in index.runs { buffer.write(run) }
-        for run in termRuns {
-            buffer.writeInteger(run.first.rawValue, endianness: .little)
-            buffer.writeInteger(run.term.rawValue, endianness: .little)
+        for run in segment.termRuns {
+            buffer.writeMultipleIntegers(run.first.rawValue, run.term.rawValue, endianness: .little)
         }
-        for lsn in memberships { buffer.writeInteger(lsn.rawValue, endianness: .little) }
+        for lsn in segment.memberships { buffer.writeInteger(lsn.rawValue, endianness: .little) }
         buffer.writeInteger(buffer.checksum(at: 0, length: buffer.writerIndex), endianness: .little)
         buffer.writeInteger(UInt32(buffer.writerIndex + 12), endianness: .little)
-        buffer.writeInteger(Self.magic, endianness: .little)
+        buffer.writeInteger(magic, endianness: .little)
         return buffer
     }
 
-    private var counts: [Int] {
-        [
-            index.pairs.count, index.points.count, index.sequences.count, index.runs.count, termRuns.count,
-            memberships.count,
-        ]
-    }
-
-    /// The trailer length declared in a file's last bytes; nil if they are not the end of a trailer.
-    static func length(foot: ByteBuffer) -> Int? {
-        let start = foot.readerIndex
-        guard foot.readableBytes == footBytes, foot.little(UInt64.self, at: start + 8) == magic,
-            let length = foot.little(UInt32.self, at: start + 4), length >= fixedBytes + footBytes,
-            length <= trailerBytesMax
-        else { return nil }
-        return Int(length)
-    }
-
-    /// Whether this trailer matches the segment with `header`, whose batches end at `end`, and indexes nothing outside
-    /// it.
-    func describes(_ header: SegmentHeader, end: UInt64) -> Bool {
-        guard first == header.first, self.end == end, last >= first.previous, last < .limit,
-            let final = index.points.last,
-            final.lsn == last.next, final.offset == end
-        else { return false }
-        // Index points ascend, so checking the first and the last covers all of them.
-        return index.points[0].lsn >= first && index.points[0].offset >= UInt64(header.headerBytes)
-    }
-
-    /// Decodes a trailer. Fails if it is incomplete or corrupt.
-    init?(reading buffer: ByteBuffer) {
+    /// Decodes the trailer at the end of a segment file. Returns nil if it is corrupt, belongs to another segment, or
+    /// indexes anything outside the batches.
+    static func decode(_ buffer: ByteBuffer, header: SegmentHeader, fileBytes: UInt64) -> Segment? {
         var fields = buffer
-        let covered = buffer.readableBytes - Self.footBytes
-        guard covered >= Self.fixedBytes,
-            buffer.little(UInt32.self, at: buffer.readerIndex + covered)
-                == buffer.checksum(at: buffer.readerIndex, length: covered),
-            fields.readInteger(endianness: .little, as: UInt64.self) == Self.magic,
-            let first = fields.readInteger(endianness: .little, as: UInt64.self),
-            let last = fields.readInteger(endianness: .little, as: UInt64.self),
-            let end = fields.readInteger(endianness: .little, as: UInt64.self),
-            let sealedAt = fields.readInteger(endianness: .little, as: UInt64.self)
+        let covered = buffer.readableBytes - footBytes
+        guard covered >= fixedBytes, buffer.hasChecksum(at: buffer.readerIndex, length: covered),
+            let (mark, first, last, end, sealedAt) = fields.readMultipleIntegers(
+                endianness: .little, as: (UInt64, UInt64, UInt64, UInt64, UInt64).self),
+            mark == magic, LSN(first) == header.first, LSN(last) >= header.first.previous, LSN(last) < .limit,
+            end == fileBytes - UInt64(buffer.readableBytes)
         else { return nil }
         var counts: [Int] = []
         for _ in 0..<6 { counts.append(Int(fields.readInteger(endianness: .little, as: UInt32.self) ?? 0)) }
@@ -116,14 +61,25 @@ struct SegmentTrailer: Sendable {
             fields.readableBytes == Self.footBytes,
             let index = SegmentIndex(points: points, pairs: pairs, sequences: sequences, runs: runs)
         else { return nil }
-        self.first = LSN(first)
-        self.last = LSN(last)
-        self.end = end
-        self.sealedAt = sealedAt
-        self.index = index
-        self.termRuns = termRuns
-        self.memberships = memberships
+        // Index points ascend, so checking the first and the last covers all of them.
+        guard let final = points.last, final.lsn == LSN(last).next, final.offset == end,
+            points[0].lsn >= header.first, points[0].offset >= UInt64(header.headerBytes)
+        else { return nil }
+        return Segment(
+            header: header, index: index, end: end, last: LSN(last), termRuns: termRuns, memberships: memberships,
+            sealedAt: sealedAt, fileBytes: fileBytes, appendedMs: sealedAt * 1_000)
     }
+
+    /// The trailer length declared in a file's last bytes; nil if they are not the end of a trailer.
+    static func length(foot: ByteBuffer) -> Int? {
+        let start = foot.readerIndex
+        guard foot.readableBytes == footBytes, foot.little(UInt64.self, at: start + 8) == magic,
+            let length = foot.little(UInt32.self, at: start + 4), length >= fixedBytes + footBytes,
+            length <= trailerBytesMax
+        else { return nil }
+        return Int(length)
+    }
+
 }
 
 extension ByteBuffer {

@@ -33,29 +33,6 @@ struct BulkFrame: Equatable, Sendable {
         return buffer
     }
 
-    init(sequence: UInt64, form: BulkEncoding, cost: Int, rawBytes: Int, content: ByteBuffer) {
-        self.sequence = sequence
-        self.form = form
-        self.cost = cost
-        self.rawBytes = rawBytes
-        self.content = content
-    }
-
-    /// - Parameter rawBytesMax: The limit on the content's decompressed size.
-    init(_ payload: ByteBuffer, rawBytesMax: Int) throws(BulkError) {
-        var payload = payload
-        guard
-            let (sequence, form, cost, rawBytes) = payload.readMultipleIntegers(
-                as: (UInt64, UInt8, UInt32, UInt32).self)
-        else { throw .malformed("a bulk frame without its header") }
-        guard let form = BulkEncoding(rawValue: form) else { throw .malformed("bulk form \(form)") }
-        guard rawBytes <= rawBytesMax else { throw .malformed("\(rawBytes) bytes where \(rawBytesMax) are allowed") }
-        guard Int(cost) >= payload.readableBytes else {
-            throw .malformed("a bulk frame that costs less than its length")
-        }
-        if form == .stored, Int(rawBytes) != payload.readableBytes { throw .malformed("a stored frame of two lengths") }
-        self.init(sequence: sequence, form: form, cost: Int(cost), rawBytes: Int(rawBytes), content: payload)
-    }
 }
 
 /// A fatal error in a bulk session. Its connections are closed, and data in flight is resent in the next session.
@@ -79,5 +56,23 @@ enum BulkError: Error, Equatable, CustomStringConvertible {
         case .compression(let what): "bulk can't be compressed: \(what)"
         case .content(let what): "bulk can't be unpacked: \(what)"
         }
+    }
+}
+
+extension BulkFrame {
+    /// - Parameter rawBytesMax: The limit on the content's decompressed size.
+    init(_ payload: ByteBuffer, rawBytesMax: Int) throws(BulkError) {
+        var payload = payload
+        guard
+            let (sequence, form, cost, rawBytes) = payload.readMultipleIntegers(
+                as: (UInt64, UInt8, UInt32, UInt32).self)
+        else { throw .malformed("a bulk frame without its header") }
+        guard let form = BulkEncoding(rawValue: form) else { throw .malformed("bulk form \(form)") }
+        guard rawBytes <= rawBytesMax else { throw .malformed("\(rawBytes) bytes where \(rawBytesMax) are allowed") }
+        guard Int(cost) >= payload.readableBytes else {
+            throw .malformed("a bulk frame that costs less than its length")
+        }
+        if form == .stored, Int(rawBytes) != payload.readableBytes { throw .malformed("a stored frame of two lengths") }
+        self.init(sequence: sequence, form: form, cost: Int(cost), rawBytes: Int(rawBytes), content: payload)
     }
 }

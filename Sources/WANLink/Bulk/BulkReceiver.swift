@@ -2,6 +2,16 @@ import ClusterCore
 import Logging
 import NIOCore
 
+/// What a ``BulkReceiver`` needs from the network that it belongs to, all on the event loop.
+protocol BulkReceiverOwner: AnyObject {
+    var eventLoop: any EventLoop { get }
+    /// Delivered bulk bytes that the application still holds.
+    var bulkHeldBytes: Int { get }
+    /// Why the application accepts no bulk data at present; nil if it does.
+    var bulkObstacle: String? { get }
+    func deliver(bulk payload: ByteBuffer, from peer: NodeNumber)
+}
+
 /// Receives one peer's bulk session: reorders the frames from its streams, decompresses them and delivers the payloads.
 /// Grants the peer as much flow control credit as the window and the local backlog allow.
 ///
@@ -15,16 +25,14 @@ final class BulkReceiver {
     }
 
     let peer: NodeNumber
-    private weak var network: PeerNetwork?
+    private weak var network: (any BulkReceiverOwner)?
     private let logger: Logger
     private let rawBytesMax: Int
-    private let windowBytes: Int
     private let payloads: any BulkPayloads
 
     private var session: UInt64 = 0
     private var streams: [UInt8: PeerConnection] = [:]
     private var streamsWanted = 0
-    private var isComplete = false
     private var grant: CreditGrant
     private var reassembly = Reassembly()
     private var decompressor: StreamDecompressor?
@@ -34,20 +42,21 @@ final class BulkReceiver {
     private var staleBytes = 0
     private var isWorking = false
 
-    init(from peer: NodeNumber, network: PeerNetwork) {
+    init(
+        from peer: NodeNumber, network: any BulkReceiverOwner, frameBytesMax: Int, windowBytes: Int,
+        payloads: any BulkPayloads, logger: Logger
+    ) {
         self.peer = peer
         self.network = network
-        let configuration = network.configuration
-        logger = configuration.logger
-        rawBytesMax = 2 * configuration.bulkFrameBytesMax
-        windowBytes = configuration.windowBytes
-        payloads = configuration.payloads
+        self.logger = logger
+        self.payloads = payloads
+        rawBytesMax = 2 * frameBytesMax
         grant = CreditGrant(windowBytes: windowBytes)
     }
 
     var lines: [PeerConnection] { Array(streams.values) }
     /// Whether all streams of the bulk session are connected.
-    var isConnected: Bool { isComplete }
+    var isConnected: Bool { streamsWanted > 0 && streams.count == streamsWanted }
 
     // MARK: The session
 
@@ -63,8 +72,6 @@ final class BulkReceiver {
             return connection.close(reason: "stream \(stream.index) of its session is there already")
         }
         streams[stream.index] = connection
-        guard streams.count == streamsWanted else { return }
-        isComplete = true
         tellCredit(first: true)
     }
 
@@ -78,9 +85,8 @@ final class BulkReceiver {
         let lines = lines
         streams = [:]
         streamsWanted = 0
-        isComplete = false
         staleBytes = queue.reduce(0) { $0 + $1.frame.cost }
-        grant = CreditGrant(windowBytes: windowBytes)
+        grant = CreditGrant(windowBytes: grant.windowBytes)
         reassembly = Reassembly()
         decompressor = nil
         for line in lines { line.close(reason: reason) }
@@ -116,10 +122,8 @@ final class BulkReceiver {
         switch frame.form {
         case .stored: return nil
         case .zstd:
-            if let decompressor { return decompressor }
-            let made = try StreamDecompressor()
-            decompressor = made
-            return made
+            if decompressor == nil { decompressor = try StreamDecompressor() }
+            return decompressor
         }
     }
 
@@ -167,14 +171,14 @@ final class BulkReceiver {
             staleBytes = max(0, staleBytes - waiting.frame.cost)
         }
         guard let network else { return }
-        for payload in payloads { network.delegate?.peerNetwork(network, bulk: payload, from: peer) }
+        for payload in payloads { network.deliver(bulk: payload, from: peer) }
     }
 
     // MARK: Credit
 
     /// Sends the peer new flow control credit, if any is due. Call it when the local backlog shrinks.
     func tellCredit(first: Bool = false) {
-        guard isComplete, let network, let line = streams[0] else { return }
+        guard isConnected, let network, let line = streams[0] else { return }
         let held = network.bulkHeldBytes + staleBytes
         guard let message = grant.next(heldBytes: held, obstacle: network.bulkObstacle, isFirst: first) else { return }
         var payload = ByteBuffer()

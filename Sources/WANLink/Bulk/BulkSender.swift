@@ -39,31 +39,35 @@ final class BulkSender {
         var bytes: Int
     }
 
+    /// The sender's state that is discarded when a bulk session ends.
+    private struct SessionState {
+        var lines: [PeerConnection] = []
+        /// Whether the receiver's first credit message has arrived.
+        var hasCredit = false
+        var credit = CreditAccount()
+        var nextSequence: UInt64 = 0
+        var compressor: StreamCompressor?
+        var queue = CircularBuffer<Payload>()
+        var queuedBytes = 0
+        /// Whether a compression job is running, and the size of its input.
+        var isWorking = false
+        var workingBytes = 0
+        var owesWritable = false
+    }
+
     private let settings: Settings
     private let eventLoop: any EventLoop
     private weak var owner: (any BulkSenderOwner)?
-    private var lines: [PeerConnection] = []
+    private var session = SessionState()
     /// Counts sessions, so that compression results for an earlier session can be discarded.
-    private var session = 0
+    private var sessionID = 0
     private var peerDecompresses = false
     private var peerKnowsGroups = false
-    private var isReady = false
-    /// Whether the receiver's first credit message has arrived.
-    private var hasCredit = false
-    private(set) var credit = CreditAccount()
-    private var nextSequence: UInt64 = 0
-    private var compressor: StreamCompressor?
     private var chooser = CompressionLevelChooser()
     private var isFar = false
-    private var queue = CircularBuffer<Payload>()
-    private var queuedBytes = 0
-    /// Whether a compression job is running, and the size of its input.
-    private var isWorking = false
-    private var workingBytes = 0
     private var isAdvancing = false
     /// Set during `send`, whose caller checks the capacity itself and needs no writability callback.
     private var isTaking = false
-    private var owesWritable = false
     private(set) var counters = BulkCounters()
 
     init(_ settings: Settings, on eventLoop: any EventLoop, owner: any BulkSenderOwner) {
@@ -74,74 +78,62 @@ final class BulkSender {
 
     // MARK: The session
 
+    var isReady: Bool { !session.lines.isEmpty && session.hasCredit }
+    var credit: CreditAccount { session.credit }
+
     /// Starts a session with one connection per stream. It is ready once the receiver's first credit has arrived, which
     /// may already be the case.
     ///
     /// - Precondition: The previous session is closed.
     func open(_ lines: [PeerConnection]) {
-        precondition(self.lines.isEmpty, "a bulk session begins while another is open")
-        self.lines = lines
+        precondition(session.lines.isEmpty, "a bulk session begins while another is open")
+        session.lines = lines
         peerDecompresses = lines.allSatisfy { $0.welcome?.features.contains(.zstd) ?? false }
         peerKnowsGroups = lines.allSatisfy { $0.welcome?.features.contains(.batchGroups) ?? false }
-        beginIfReady()
+        if isReady { owner?.bulkReady() }
     }
 
     /// Ends the session and discards queued payloads.
     func close() {
-        session += 1
-        lines = []
-        isReady = false
-        hasCredit = false
-        credit = CreditAccount()
-        nextSequence = 0
-        compressor = nil
-        queue.removeAll()
-        queuedBytes = 0
-        isWorking = false
-        workingBytes = 0
-        owesWritable = false
+        sessionID += 1
+        session = SessionState()
     }
 
     func received(credit payload: ByteBuffer) {
         var payload = payload
         do throws(BulkError) {
-            credit.receive(try CreditMessage(from: &payload))
+            session.credit.receive(try CreditMessage(from: &payload))
         } catch { return fail(error) }
-        hasCredit = true
-        if !isReady { beginIfReady() }
+        let wasReady = isReady
+        session.hasCredit = true
+        if isReady, !wasReady { owner?.bulkReady() }
         advance()
-    }
-
-    private func beginIfReady() {
-        guard !lines.isEmpty, hasCredit else { return }
-        isReady = true
-        owner?.bulkReady()
     }
 
     private func fail(_ error: BulkError) { owner?.bulkFailed(error.description) }
 
     // MARK: Sending
 
-    private var unsentBytes: Int { lines.reduce(0) { $0 + $1.unsentBytes } }
-    private var queueRoom: Int { settings.queueBytesMax - queuedBytes - workingBytes - unsentBytes }
+    private var unsentBytes: Int { session.lines.reduce(0) { $0 + $1.unsentBytes } }
+    private var queueRoom: Int { settings.queueBytesMax - session.queuedBytes - session.workingBytes - unsentBytes }
 
     /// How many more payload bytes the send queue and the receiver's credit allow.
     var capacity: Int {
         guard isReady else { return 0 }
-        return max(0, min(queueRoom, credit.bytesLeft - queuedBytes - workingBytes))
+        return max(0, min(queueRoom, session.credit.bytesLeft - session.queuedBytes - session.workingBytes))
     }
 
     /// Bytes accepted for sending but not yet written to a socket.
-    var pendingBytes: Int { queuedBytes + workingBytes + unsentBytes }
+    var pendingBytes: Int { session.queuedBytes + session.workingBytes + unsentBytes }
 
     /// Queues a payload. Returns false and queues nothing if ``capacity`` is 0.
     func send(_ parts: [ByteBuffer], bytes: Int) -> Bool {
         guard capacity > 0 else {
-            owesWritable = true
+            session.owesWritable = true
             return false
         }
-        queue.append(Payload(parts: parts, bytes: bytes))
-        queuedBytes += bytes
+        session.queue.append(Payload(parts: parts, bytes: bytes))
+        session.queuedBytes += bytes
         isTaking = true
         advance()
         isTaking = false
@@ -153,7 +145,7 @@ final class BulkSender {
         // A write can re-enter this method through the socket's writability callback.
         guard !isAdvancing else { return }
         isAdvancing = true
-        while isReady, !isWorking, !queue.isEmpty, credit.hasRoom, let line = freestLine() {
+        while isReady, !session.isWorking, !session.queue.isEmpty, session.credit.hasRoom, let line = freestLine() {
             if compresses { startJob() } else { sendStored(on: line) }
         }
         isAdvancing = false
@@ -162,29 +154,29 @@ final class BulkSender {
 
     private func tellIfWritable() {
         if capacity == 0 || queueRoom < settings.queueBytesMax / 2 {
-            if isReady { owesWritable = true }
-        } else if owesWritable, !isTaking {
-            owesWritable = false
+            if isReady { session.owesWritable = true }
+        } else if session.owesWritable, !isTaking {
+            session.owesWritable = false
             owner?.bulkWritable()
         }
     }
 
     /// The stream with the fewest unsent bytes; nil if all streams are full.
     private func freestLine() -> PeerConnection? {
-        guard let line = lines.min(by: { $0.unsentBytes < $1.unsentBytes }) else { return nil }
+        guard let line = session.lines.min(by: { $0.unsentBytes < $1.unsentBytes }) else { return nil }
         return line.unsentBytes < settings.lineBytesMax ? line : nil
     }
 
     private func sendStored(on line: PeerConnection) {
-        let payload = queue.removeFirst()
-        queuedBytes -= payload.bytes
+        let payload = session.queue.removeFirst()
+        session.queuedBytes -= payload.bytes
         emit(.stored, payload.parts, cost: payload.bytes, rawBytes: payload.bytes, on: line)
     }
 
     private func emit(_ form: BulkEncoding, _ parts: [ByteBuffer], cost: Int, rawBytes: Int, on line: PeerConnection) {
-        let header = BulkFrame.header(sequence: nextSequence, form: form, cost: cost, rawBytes: rawBytes)
-        nextSequence += 1
-        credit.spend(cost)
+        let header = BulkFrame.header(sequence: session.nextSequence, form: form, cost: cost, rawBytes: rawBytes)
+        session.nextSequence += 1
+        session.credit.spend(cost)
         let wireBytes = parts.reduce(FrameHeader.byteCount + header.readableBytes) { $0 + $1.readableBytes }
         counters.add(rawBytes: rawBytes, wireBytes: wireBytes)
         line.send(.bulk, [header] + parts)
@@ -208,43 +200,45 @@ final class BulkSender {
     }
 
     private func startJob() {
-        do throws(BulkError) { if compressor == nil { compressor = try StreamCompressor() } } catch {
+        do throws(BulkError) { if session.compressor == nil { session.compressor = try StreamCompressor() } } catch {
             return fail(error)
         }
-        guard let compressor else { return }
+        guard let compressor = session.compressor else { return }
         var payloads: [[ByteBuffer]] = []
-        isWorking = true
-        while let next = queue.first, payloads.isEmpty || workingBytes + next.bytes <= BulkSender.pieceBytes {
+        session.isWorking = true
+        while let next = session.queue.first,
+            payloads.isEmpty || session.workingBytes + next.bytes <= BulkSender.pieceBytes
+        {
             payloads.append(next.parts)
-            workingBytes += next.bytes
-            queuedBytes -= next.bytes
-            queue.removeFirst()
+            session.workingBytes += next.bytes
+            session.queuedBytes -= next.bytes
+            session.queue.removeFirst()
         }
         let job = CompressionJob(
             payloads: payloads, level: chooser.level, compressor: compressor, content: settings.payloads,
             groups: peerKnowsGroups)
-        let session = session
+        let id = sessionID
         let loopBound = NIOLoopBound(self, eventLoop: eventLoop)
-        CompressionThreads.run(on: eventLoop, bytes: workingBytes, job.run) { result, time in
-            loopBound.value.finished(result, time, session: session)
+        CompressionThreads.run(on: eventLoop, bytes: session.workingBytes, job.run) { result, time in
+            loopBound.value.finished(result, time, sessionID: id)
         }
     }
 
     private func finished(
-        _ result: Result<CompressionJob.Piece, BulkError>, _ time: TimeAmount, session: Int
+        _ result: Result<CompressionJob.Piece, BulkError>, _ time: TimeAmount, sessionID: Int
     ) {
-        guard session == self.session else { return }
-        isWorking = false
+        guard sessionID == self.sessionID else { return }
+        session.isWorking = false
         switch result {
         case .failure(let error): fail(error)
         case .success(let piece):
-            let cost = max(workingBytes, piece.content.readableBytes)
-            workingBytes = 0
-            guard let line = lines.min(by: { $0.unsentBytes < $1.unsentBytes }) else { return }
+            let cost = max(session.workingBytes, piece.content.readableBytes)
+            session.workingBytes = 0
+            guard let line = session.lines.min(by: { $0.unsentBytes < $1.unsentBytes }) else { return }
             emit(.zstd, [piece.content], cost: cost, rawBytes: piece.rawBytes, on: line)
             chooser.note(
                 rawBytes: piece.rawBytes, wireBytes: piece.content.readableBytes, busy: time, now: .now(),
-                receiverLimits: !credit.hasRoom)
+                receiverLimits: !session.credit.hasRoom)
             advance()
         }
     }

@@ -28,7 +28,7 @@ struct CompressionLevelChooser: Equatable, Sendable {
     private var wireBytes = 0
     private var busyNanoseconds: Int64 = 0
 
-    var level: Int { CompressionLevelChooser.ladder[step] }
+    var level: Int { Self.ladder[step] }
 
     /// Records a compression job, and reconsiders the level once the sample is large enough.
     ///
@@ -42,7 +42,7 @@ struct CompressionLevelChooser: Equatable, Sendable {
         self.wireBytes += wireBytes
         busyNanoseconds += busy.nanoseconds
         let elapsed = now - begin
-        guard elapsed >= CompressionLevelChooser.dwell, self.rawBytes >= CompressionLevelChooser.sampleRawBytesMin,
+        guard elapsed >= Self.dwell, self.rawBytes >= Self.sampleRawBytesMin,
             self.wireBytes > 0
         else {
             return
@@ -58,30 +58,30 @@ struct CompressionLevelChooser: Equatable, Sendable {
     }
 
     private mutating func decide(busyShare: Double, ratio: Double, now: NIODeadline, receiverLimits: Bool) {
-        if busyShare > CompressionLevelChooser.busyMax {
+        if busyShare > Self.busyMax {
             if step > 0 { step -= 1 }
             return pauseTrials(now)
         }
-        if let better = bestBelow(), let other = ratios[better], other * CompressionLevelChooser.gainMin > ratio {
+        if let better = bestBelow(), let other = ratios[better], other * Self.gainMin > ratio {
             trial = step + 1
             step = better
-            if trial >= CompressionLevelChooser.ladder.count { pauseTrials(now) }
+            if trial >= Self.ladder.count { pauseTrials(now) }
             return
         }
-        guard busyShare < CompressionLevelChooser.busyForRaise, !receiverLimits,
+        guard busyShare < Self.busyForRaise, !receiverLimits,
             trialNotBefore.map({ now >= $0 }) ?? true
         else {
             return
         }
-        guard ratio >= CompressionLevelChooser.ratioMinForTrial else { return }
+        guard ratio >= Self.ratioMinForTrial else { return }
         let next = max(trial, step + 1)
-        guard next < CompressionLevelChooser.ladder.count else { return pauseTrials(now) }
+        guard next < Self.ladder.count else { return pauseTrials(now) }
         step = next
         trial = next + 1
     }
 
     private mutating func pauseTrials(_ now: NIODeadline) {
-        trialNotBefore = now + CompressionLevelChooser.retryAfter
+        trialNotBefore = now + Self.retryAfter
         trial = step + 1
     }
 

@@ -1,13 +1,6 @@
+import Glibc
 import NIOCore
 import NIOPosix
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#elseif canImport(Darwin)
-    import Darwin
-#endif
 
 /// Thread pools that keep bulk compression and decompression off the event loop, which handles commits.
 enum CompressionThreads {
@@ -45,8 +38,6 @@ enum CompressionThreads {
 
     /// Lowers the calling thread's priority. On Linux, niceness is per thread.
     private static func giveWay() {
-        #if os(Linux)
-            _ = setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, 5)
-        #endif
+        _ = setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, 5)
     }
 }

@@ -13,18 +13,6 @@ struct CreditMessage: Equatable, Sendable {
         buffer.writeShortString(obstacle)
     }
 
-    init(limit: UInt64, obstacle: String = "") {
-        self.limit = limit
-        self.obstacle = obstacle
-    }
-
-    init(from buffer: inout ByteBuffer) throws(BulkError) {
-        guard let limit = buffer.readInteger(as: UInt64.self), let obstacle = buffer.readShortString() else {
-            throw .malformed("credit")
-        }
-        self.limit = limit
-        self.obstacle = obstacle.printable
-    }
 }
 
 /// The sender's flow control state: credit granted and spent.
@@ -84,5 +72,15 @@ struct CreditGrant: Equatable, Sendable {
         limit = possible
         toldObstacle = obstacle
         return CreditMessage(limit: limit, obstacle: obstacle)
+    }
+}
+
+extension CreditMessage {
+    init(from buffer: inout ByteBuffer) throws(BulkError) {
+        guard let limit = buffer.readInteger(as: UInt64.self), let obstacle = buffer.readShortString() else {
+            throw .malformed("credit")
+        }
+        self.limit = limit
+        self.obstacle = obstacle.printable
     }
 }

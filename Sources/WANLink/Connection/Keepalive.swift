@@ -7,11 +7,21 @@ struct Keepalive: Equatable {
 
     private var heardSinceTick = true
     private var silentTicks = 0
+    /// The bytes that the socket had accepted at the last tick, if it was full then.
+    private var writtenWhenFull: UInt64?
 
     enum Action: Equatable { case ping, dead }
 
     /// Records incoming traffic. Any byte counts, because a large frame may take long to arrive.
     mutating func heard() { heardSinceTick = true }
+
+    /// Counts a full socket that has drained since the last tick as proof that the peer is alive. On a slow link a pong
+    /// can queue behind bulk data for longer than the timeout.
+    mutating func recordSendProgress(bytesOut: UInt64, unsentBytes: UInt64) {
+        let written = bytesOut - min(bytesOut, unsentBytes)
+        if let writtenWhenFull, written > writtenWhenFull { heard() }
+        writtenWhenFull = unsentBytes > 0 ? written : nil
+    }
 
     mutating func tick() -> Action {
         if heardSinceTick {

@@ -43,7 +43,6 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
     private var decoder = FrameDecoder(frameBytesMax: PeerHello.byteCountMax)
     private var keepalive = Keepalive()
     private var ticker: Scheduled<Void>?
-    private var lastTick: (takenBytes: UInt64, wasFull: Bool) = (0, false)
     /// Timer ticks spent in the handshake or while closing, which the timeout also limits.
     private var ticksOutsideConversation = 0
     private var context: ChannelHandlerContext?
@@ -106,11 +105,7 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
 
     /// Sends the peer a refusal with `reason`, then closes the connection.
     func refuse(_ reason: String) {
-        guard let context else { return }
-        switch state {
-        case .greeting, .established: break
-        case .closing, .closed: return
-        }
+        guard isReading, let context else { return }
         write(.refusal, [ByteBuffer(string: String(reason.prefix(1_024)))], context: context)
         finishAndClose(.all, reason: "refused it: \(reason)", context: context)
     }
@@ -127,10 +122,7 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
     /// Closes the connection immediately, dropping unsent data. The owner receives `reason`, possibly before this
     /// returns.
     func close(reason: String) {
-        switch state {
-        case .greeting, .established: state = .closing(reason: reason)
-        case .closing, .closed: break
-        }
+        if isReading { state = .closing(reason: reason) }
         context?.close(promise: nil)
     }
 
@@ -195,7 +187,7 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
         ticker = context.eventLoop.assumeIsolated().scheduleTask(in: interval) { [weak self] in
             guard let self, let context = self.context else { return }
             self.armTicker(context: context)
-            self.tick(context: context)
+            self.tick()
         }
     }
 
@@ -214,7 +206,7 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
         do throws(FrameError) {
             while isReading, let frame = try decoder.next() { receive(frame, context: context) }
         } catch {
-            fail(error.description)
+            close(reason: error.description)
         }
     }
 
@@ -238,7 +230,7 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        fail((error as? TLSError).map(SecuredChannel.explain) ?? "\(error)")
+        close(reason: (error as? TLSError).map(SecuredChannel.explain) ?? "\(error)")
     }
 
     // MARK: Handshake and keepalive
@@ -250,9 +242,7 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
         }
     }
 
-    private func fail(_ reason: String) { close(reason: reason) }
-
-    private func tick(context: ChannelHandlerContext) {
+    private func tick() {
         switch state {
         case .greeting, .closing:
             ticksOutsideConversation += 1
@@ -260,29 +250,20 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
             close(reason: "no handshake within \(limits.timeout.nanoseconds / 1_000_000) ms")
         case .established:
             // Silence is expected while reading is paused; the code that paused it must limit the wait.
-            if takesBulk() || !isChannelReading { keepalive.heard() }
+            if !isChannelReading { keepalive.heard() }
+            keepalive.recordSendProgress(bytesOut: bytesOut, unsentBytes: UInt64(unsentBytes))
             switch keepalive.tick() {
-            case .dead: fail("silent for \(limits.timeout.nanoseconds / 1_000_000) ms")
-            case .ping: ping(context: context)
+            case .dead: close(reason: "silent for \(limits.timeout.nanoseconds / 1_000_000) ms")
+            case .ping: ping()
             }
         case .closed: break
         }
     }
 
-    private func ping(context: ChannelHandlerContext) {
+    private func ping() {
         // Pings would pile up while a tunnel's peer has paused reading, and it expects none then.
         if hello?.purpose.isTunnel == true, unsentBytes > 0 { return }
-        write(.ping, [ByteBuffer(integer: NIODeadline.now().uptimeNanoseconds)], context: context)
-        context.flush()
-    }
-
-    /// Whether a full socket has drained since the last tick, which proves that the peer is alive. On a slow link a
-    /// pong can queue behind bulk data for longer than the timeout.
-    private func takesBulk() -> Bool {
-        let unsent = UInt64(unsentBytes)
-        let taken = bytesOut - min(bytesOut, unsent)
-        defer { lastTick = (taken, unsent > 0) }
-        return lastTick.wasFull && taken > lastTick.takenBytes
+        send(.ping, [ByteBuffer(integer: NIODeadline.now().uptimeNanoseconds)])
     }
 
     private func receive(_ frame: Frame, context: ChannelHandlerContext) {
@@ -292,10 +273,9 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
         case (.refusal, .dialled, _):
             let reason = String(buffer: frame.payload).printable
             refusal = reason
-            fail(HandshakeError.refused(reason).description)
+            close(reason: HandshakeError.refused(reason).description)
         case (.ping, _, true) where frame.payload.readableBytes == 8:
-            write(.pong, [frame.payload], context: context)
-            context.flush()
+            send(.pong, [frame.payload])
         case (.pong, _, true) where frame.payload.readableBytes == 8: ponged(frame.payload)
         case (.control, .accepted, true) where hello?.purpose == .control,
             (.credit, .dialled, true) where hello?.purpose == .bulk,
@@ -307,7 +287,7 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
             owner?.connection(self, received: frame)
         case (.hello, _, _), (.welcome, _, _), (.refusal, _, _), (.ping, _, _), (.pong, _, _), (.control, _, _),
             (.bulk, _, _), (.request, _, _), (.response, _, _), (.credit, _, _), (.opened, _, _), (.data, _, _):
-            fail(HandshakeError.unexpected(frame.type).description)
+            close(reason: HandshakeError.unexpected(frame.type).description)
         }
     }
 
@@ -337,11 +317,11 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
         do throws(HandshakeError) {
             let welcome = try Welcome(from: &payload)
             if let objection = owner?.connection(self, judge: welcome) {
-                return fail("not the right node: \(objection)")
+                return close(reason: "not the right node: \(objection)")
             }
             if let purpose = hello?.purpose { establish(welcome, purpose: purpose) }
         } catch {
-            fail(error.description)
+            close(reason: error.description)
         }
     }
 
@@ -354,14 +334,14 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
         state = .established
         context.channel.setMark(at: max(1, limits.queueBytesMax(purpose) / 2))
         // Measure the round-trip time immediately, because it decides whether bulk data is compressed.
-        if side == .dialled, purpose == .control { ping(context: context) }
+        if side == .dialled, purpose == .control { ping() }
         owner?.connectionEstablished(self)
     }
 
     private func ponged(_ payload: ByteBuffer) {
         guard let sent = payload.getInteger(at: payload.readerIndex, as: UInt64.self) else { return }
         let now = NIODeadline.now().uptimeNanoseconds
-        guard sent <= now else { return fail("an unexpected pong") }
+        guard sent <= now else { return close(reason: "an unexpected pong") }
         roundTrip = RoundTrip(previous: roundTrip, sampleNanoseconds: now - sent)
     }
 }

@@ -13,3 +13,13 @@ protocol PeerConnectionOwner: AnyObject {
     /// Called once when the connection closes for any reason, if its channel was ever active.
     func connectionClosed(_ connection: PeerConnection, reason: String)
 }
+
+/// An owner implements the handshake callback for its own side only. The defaults refuse the other side's message.
+extension PeerConnectionOwner {
+    func connection(_ connection: PeerConnection, judge hello: PeerHello) -> HelloCheck.Verdict {
+        .refusal("this side dialled")
+    }
+
+    func connection(_ connection: PeerConnection, judge welcome: Welcome) -> String? { "this side was dialled" }
+    func connectionWritable(_ connection: PeerConnection) {}
+}

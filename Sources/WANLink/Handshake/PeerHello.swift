@@ -87,34 +87,6 @@ public struct PeerHello: Sendable, Equatable {
         if let stream { buffer.writeMultipleIntegers(stream.session, stream.index, stream.count) }
     }
 
-    init(
-        purpose: ConnectionPurpose, clusterID: String, number: NodeNumber?, id: String, to: NodeNumber?,
-        stream: BulkStream? = nil
-    ) {
-        self.purpose = purpose
-        self.clusterID = clusterID
-        self.number = number
-        self.id = id
-        self.to = to
-        self.stream = stream
-    }
-
-    init(from buffer: inout ByteBuffer) throws(HandshakeError) {
-        guard
-            let (low, high, features, purpose, from, to) = buffer.readMultipleIntegers(
-                as: (UInt16, UInt16, UInt64, UInt8, UInt16, UInt16).self), low <= high,
-            let clusterID = buffer.readShortString(), let id = buffer.readShortString()
-        else { throw .malformed("hello") }
-        guard let purpose = ConnectionPurpose(rawValue: purpose) else { throw .unknownPurpose(purpose) }
-        self.protocols = low...high
-        self.features = LinkFeatures(rawValue: features)
-        self.purpose = purpose
-        self.number = try NodeNumber.onWire(from)
-        self.to = try NodeNumber.onWire(to)
-        self.clusterID = clusterID
-        self.id = id
-        if self.purpose == .bulk { stream = try BulkStream(from: &buffer) }
-    }
 }
 
 extension BulkStream {
@@ -135,5 +107,24 @@ extension NodeNumber {
         guard value != 0 else { return nil }
         guard let number = NodeNumber(rawValue: value) else { throw .malformed("hello: node number \(value)") }
         return number
+    }
+}
+
+extension PeerHello {
+    init(from buffer: inout ByteBuffer) throws(HandshakeError) {
+        guard
+            let (low, high, features, purpose, from, to) = buffer.readMultipleIntegers(
+                as: (UInt16, UInt16, UInt64, UInt8, UInt16, UInt16).self), low <= high,
+            let clusterID = buffer.readShortString(), let id = buffer.readShortString()
+        else { throw .malformed("hello") }
+        guard let purpose = ConnectionPurpose(rawValue: purpose) else { throw .unknownPurpose(purpose) }
+        self.protocols = low...high
+        self.features = LinkFeatures(rawValue: features)
+        self.purpose = purpose
+        self.number = try NodeNumber.onWire(from)
+        self.to = try NodeNumber.onWire(to)
+        self.clusterID = clusterID
+        self.id = id
+        if self.purpose == .bulk { stream = try BulkStream(from: &buffer) }
     }
 }

@@ -13,18 +13,14 @@ struct Welcome: Sendable, Equatable {
     var number: NodeNumber?
     var id: String
 
-    init(protocolVersion: UInt16, features: LinkFeatures, number: NodeNumber?, id: String) {
-        self.protocolVersion = protocolVersion
-        self.features = features
-        self.number = number
-        self.id = id
-    }
-
     func write(to buffer: inout ByteBuffer) {
         buffer.writeMultipleIntegers(protocolVersion, features.rawValue, number?.rawValue ?? 0)
         buffer.writeShortString(id)
     }
 
+}
+
+extension Welcome {
     init(from buffer: inout ByteBuffer) throws(HandshakeError) {
         guard let (version, features, number) = buffer.readMultipleIntegers(as: (UInt16, UInt64, UInt16).self),
             let id = buffer.readShortString(), PeerHello.supportedProtocols.contains(version)

@@ -2,21 +2,6 @@ import ClusterCore
 import Logging
 import NIOCore
 
-/// What a dialler tells the link it works for. On the loop.
-protocol DiallerOwner: AnyObject {
-    func makeHello(_ dialler: Dialler) -> PeerHello?
-    /// nil: without TLS.
-    var security: LinkSecurity? { get }
-    func objection(to welcome: Welcome, on connection: PeerConnection) -> String?
-    func diallerUp(_ dialler: Dialler)
-    func dialler(_ dialler: Dialler, received frame: Frame)
-    func diallerWritable(_ dialler: Dialler)
-    /// Nothing listens at the peer's address. Dialling goes on by itself.
-    func diallerRefused(_ dialler: Dialler)
-    /// The line had been up. Dialling goes on by itself.
-    func diallerDown(_ dialler: Dialler, reason: String)
-}
-
 /// Maintains one outgoing control or bulk connection to a peer, reconnecting with backoff until stopped.
 ///
 /// All state is confined to the event loop.
@@ -34,7 +19,7 @@ final class Dialler: PeerConnectionOwner {
     private let limits: PeerConnection.Limits
     private let eventLoop: any EventLoop
     private let logger: Logger
-    private weak var owner: (any DiallerOwner)?
+    private weak var owner: PeerLink?
     private var state = State.stopped
     private var backoff = Backoff()
     private var generator = SystemRandomNumberGenerator()
@@ -46,7 +31,7 @@ final class Dialler: PeerConnectionOwner {
 
     init(
         _ purpose: ConnectionPurpose, to peer: NodeNumber, at address: PeerAddress, limits: PeerConnection.Limits,
-        on eventLoop: any EventLoop, logger: Logger, owner: any DiallerOwner
+        on eventLoop: any EventLoop, logger: Logger, owner: PeerLink
     ) {
         self.purpose = purpose
         self.peer = peer
@@ -123,10 +108,6 @@ final class Dialler: PeerConnectionOwner {
     }
 
     // MARK: PeerConnectionOwner
-
-    func connection(_ connection: PeerConnection, judge hello: PeerHello) -> HelloCheck.Verdict {
-        .refusal("this side dialled")
-    }
 
     func connection(_ connection: PeerConnection, judge welcome: Welcome) -> String? {
         owner?.objection(to: welcome, on: connection)

@@ -25,7 +25,7 @@ final class Listener: PeerConnectionOwner {
         self.acceptedMax = network.configuration.acceptedConnectionsMax
         let limiter = LogLimiter(interval: network.configuration.warningInterval)
         (garbageLimiter, refusalLimiter, fullLimiter) = (limiter, limiter, limiter)
-        tunnels = TunnelServer(network.configuration, on: network.eventLoop)
+        tunnels = TunnelServer(on: network.eventLoop, logger: logger, limiter: limiter)
     }
 
     /// Sets up the pipeline of an accepted channel. Throws if the connection limit is reached.
@@ -100,7 +100,7 @@ final class Listener: PeerConnectionOwner {
         if case .welcome = verdict, hello.purpose != .request, let reason = network.objection(to: hello) {
             verdict = .refusal(reason)
         }
-        if case .welcome = verdict, hello.purpose.isTunnel, let reason = tunnels.objection(to: hello, network) {
+        if case .welcome = verdict, let reason = tunnelObjection(to: hello, network) {
             verdict = .refusal(reason)
         }
         if case .refusal(let reason) = verdict {
@@ -110,7 +110,14 @@ final class Listener: PeerConnectionOwner {
         return verdict
     }
 
-    func connection(_ connection: PeerConnection, judge welcome: Welcome) -> String? { "this side was dialled" }
+    /// The reason to refuse a tunnel to the database or the API; nil to accept it, and for other connections.
+    private func tunnelObjection(to hello: PeerHello, _ network: PeerNetwork) -> String? {
+        guard hello.purpose == .tunnel || hello.purpose == .api else { return nil }
+        let tunnelsMax = network.configuration.tunnelsMax
+        guard tunnels.count < tunnelsMax else { return "\(tunnelsMax) tunnels to this node's database are open" }
+        guard case .refused(let reason) = network.tunnelTarget(for: hello) else { return nil }
+        return reason
+    }
 
     func connectionEstablished(_ connection: PeerConnection) {
         guard let network, let hello = connection.hello, let peer = hello.number else { return }
@@ -120,10 +127,18 @@ final class Listener: PeerConnectionOwner {
             controlLines[peer]?.close(reason: "replaced by a newer connection from the same member")
             controlLines[peer] = connection
         case .bulk:
-            let receiver = receivers[peer] ?? BulkReceiver(from: peer, network: network)
+            let receiver =
+                receivers[peer]
+                ?? BulkReceiver(
+                    from: peer, network: network, frameBytesMax: network.configuration.bulkFrameBytesMax,
+                    windowBytes: network.configuration.windowBytes, payloads: network.configuration.payloads,
+                    logger: logger)
             receivers[peer] = receiver
             receiver.add(connection)
-        case .tunnel, .copy, .api: return tunnels.open(connection, hello, network)
+        case .tunnel, .api: return tunnels.open(connection, to: network.tunnelTarget(for: hello))
+        case .copy:
+            let copy = network.delegate?.peerNetwork(network, copyFor: hello)
+            return tunnels.open(connection, copy: copy ?? .refused(network.unavailableReason))
         case .request: return
         }
         logger.debug("\(hello.purpose) line from member \(peer) at \(hello.remoteAddress) is up")

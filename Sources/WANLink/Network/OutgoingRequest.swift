@@ -42,17 +42,10 @@ final class OutgoingRequest: PeerConnectionOwner {
         isDone = true
         timer?.cancel()
         connection?.abandon()
-        switch result {
-        case .success(let response): promise.succeed(response)
-        case .failure(let error): promise.fail(error)
-        }
+        promise.completeWith(result.mapError { $0 })
     }
 
     // MARK: PeerConnectionOwner
-
-    func connection(_ connection: PeerConnection, judge hello: PeerHello) -> HelloCheck.Verdict {
-        .refusal("this side dialled")
-    }
 
     func connection(_ connection: PeerConnection, judge welcome: Welcome) -> String? {
         guard let secured = connection.secured else { return nil }
@@ -62,8 +55,6 @@ final class OutgoingRequest: PeerConnectionOwner {
     func connectionEstablished(_ connection: PeerConnection) { connection.send(.request, [payload]) }
 
     func connection(_ connection: PeerConnection, received frame: Frame) { finish(.success(frame.payload)) }
-
-    func connectionWritable(_ connection: PeerConnection) {}
 
     func connectionClosed(_ connection: PeerConnection, reason: String) {
         if let refusal = connection.refusal { return finish(.failure(PeerNetworkError(.refused, refusal))) }

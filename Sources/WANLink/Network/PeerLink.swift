@@ -7,7 +7,7 @@ import NIOCore
 /// If one stream breaks, all are redialled as a new session, and the network's delegate resends what the peer lacks.
 ///
 /// All state is confined to the event loop.
-final class PeerLink: DiallerOwner, BulkSenderOwner {
+final class PeerLink: BulkSenderOwner {
     let peer: NodeNumber
     let address: String
     private(set) var droppedControlFrames: UInt64 = 0
@@ -22,7 +22,6 @@ final class PeerLink: DiallerOwner, BulkSenderOwner {
     private var control: Dialler?
     private var streams: [Dialler] = []
     private var session = UInt64.random(in: .min ... .max)
-    private var isBulkReady = false
     private(set) var bulk: BulkSender?
 
     init(to peer: NodeNumber, at address: String, network: PeerNetwork) {
@@ -49,7 +48,7 @@ final class PeerLink: DiallerOwner, BulkSenderOwner {
     var controlLine: PeerConnection? { control?.line }
     /// The established bulk connections.
     var bulkLines: [PeerConnection] { streams.compactMap(\.line) }
-    var isBulkUp: Bool { isBulkReady }
+    var isBulkUp: Bool { bulk?.isReady ?? false }
     var lines: [PeerConnection] { diallers.compactMap(\.line) }
     var bytesIn: UInt64 { diallers.reduce(pastIncoming.bytesIn) { $0 + $1.bytesIn } }
     var bytesOut: UInt64 { diallers.reduce(pastIncoming.bytesOut) { $0 + $1.bytesOut } }
@@ -61,7 +60,6 @@ final class PeerLink: DiallerOwner, BulkSenderOwner {
     func stop() -> Bool {
         for dialler in diallers { dialler.stop() }
         bulk?.close()
-        isBulkReady = false
         defer { connectedSince = nil }
         return connectedSince != nil
     }
@@ -110,11 +108,13 @@ final class PeerLink: DiallerOwner, BulkSenderOwner {
 
     func diallerWritable(_ dialler: Dialler) { if dialler.purpose == .bulk { bulk?.advance() } }
 
+    /// A dial failed because nothing listens at the peer's address. The dialler retries automatically.
     func diallerRefused(_ dialler: Dialler) {
         guard lines.isEmpty, let network, !network.hasLines(from: peer) else { return }
         network.delegate?.peerNetwork(network, processEnded: peer)
     }
 
+    /// An established connection closed. The dialler reconnects automatically.
     func diallerDown(_ dialler: Dialler, reason: String) {
         if dialler.purpose == .bulk { beginNewSession(after: dialler) }
         guard connectedSince != nil, let network else { return }
@@ -125,7 +125,6 @@ final class PeerLink: DiallerOwner, BulkSenderOwner {
     /// Starts a new bulk session and redials its streams. `broken` redials automatically after its backoff.
     private func beginNewSession(after broken: Dialler?) {
         session = UInt64.random(in: .min ... .max)
-        isBulkReady = false
         bulk?.close()
         for stream in streams where stream !== broken {
             stream.stop()
@@ -134,7 +133,7 @@ final class PeerLink: DiallerOwner, BulkSenderOwner {
     }
 
     private func connectIfUp() {
-        guard controlLine != nil, isBulkReady, connectedSince == nil, let network else { return }
+        guard controlLine != nil, isBulkUp, connectedSince == nil, let network else { return }
         connectedSince = .now()
         connections += 1
         network.delegate?.peerNetwork(network, connected: peer)
@@ -146,10 +145,7 @@ final class PeerLink: DiallerOwner, BulkSenderOwner {
 
     var roundTripMin: TimeAmount? { controlLine?.roundTrip?.shortest }
 
-    func bulkReady() {
-        isBulkReady = true
-        connectIfUp()
-    }
+    func bulkReady() { connectIfUp() }
 
     func bulkWritable() {
         guard connectedSince != nil, let network else { return }

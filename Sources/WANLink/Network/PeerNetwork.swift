@@ -8,7 +8,7 @@ import NIOPosix
 ///
 /// Bound to one event loop: all methods except ``start(_:identity:on:delegate:)`` and ``close()`` must be called on it,
 /// and the delegate is called on it. `@unchecked Sendable` because all mutable state is confined to that loop.
-public final class PeerNetwork: @unchecked Sendable {
+public final class PeerNetwork: BulkReceiverOwner, @unchecked Sendable {
     public let eventLoop: any EventLoop
     public let configuration: Configuration
     /// The port really bound; differs from the configured one when that is 0.
@@ -255,6 +255,14 @@ public final class PeerNetwork: @unchecked Sendable {
     func peerAddress(of peer: NodeNumber) -> PeerAddress? { links[peer].flatMap { PeerAddress($0.address) } }
 
     // MARK: For the listener
+
+    func deliver(bulk payload: ByteBuffer, from peer: NodeNumber) {
+        delegate?.peerNetwork(self, bulk: payload, from: peer)
+    }
+
+    func tunnelTarget(for hello: PeerHello) -> TunnelTarget {
+        delegate?.peerNetwork(self, tunnelFor: hello) ?? .refused(unavailableReason)
+    }
 
     /// Skips the reconnect backoff for a peer that has just connected to this node.
     func peerIsBack(_ peer: NodeNumber) { links[peer]?.dial() }

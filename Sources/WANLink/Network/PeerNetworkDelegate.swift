@@ -46,19 +46,3 @@ public protocol PeerNetworkDelegate: AnyObject, Sendable {
     ///   nil if the caller has none yet.
     func peerNetwork(_ network: PeerNetwork, request: ByteBuffer, from hello: PeerHello) -> EventLoopFuture<ByteBuffer>
 }
-
-/// The local endpoint of a tunnel to this node's database or HTTP API.
-public enum TunnelTarget: Sendable, Equatable {
-    case database(PeerAddress)
-    case socketFile(String)
-    /// The tunnel is refused. Both sides log the reason.
-    case refused(String)
-}
-
-/// The answer to a member's request for a copy of this node's database.
-public enum CopyStream: Sendable, Equatable {
-    /// A connected socket to the copy's sender. The network takes ownership and relays bytes in both directions.
-    case socket(CInt)
-    /// The copy is refused. Both sides log the reason.
-    case refused(String)
-}

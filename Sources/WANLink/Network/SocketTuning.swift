@@ -1,12 +1,5 @@
+import Glibc
 import NIOCore
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#elseif canImport(Darwin)
-    import Darwin
-#endif
 
 /// The TCP congestion control algorithm in effect on a connection.
 public struct Congestion: Sendable, Equatable {
@@ -27,58 +20,51 @@ enum SocketTuning {
 
     /// Sets the TCP options of a connected channel and returns its congestion control. Call it on the event loop.
     static func tune(_ channel: any Channel, _ limits: PeerConnection.Limits, sendsBulk: Bool) -> Congestion? {
-        #if os(Linux)
-            guard let provider = channel as? any SocketOptionProvider else { return nil }
-            if sendsBulk { set(provider, SocketOption.unsentLow, CInt(unsentBytesMax)) }
-            var refusal: String?
-            if let wanted = limits.congestion, let code = set(provider, SocketOption.congestion, CongestionName(wanted))
-            {
-                refusal = "\(wanted): \(explain(code))"
-            }
-            guard let name: CongestionName = get(provider, SocketOption.congestion) else { return nil }
-            return Congestion(name: name.text, refusal: refusal)
-        #else
-            return nil
-        #endif
+        guard let provider = channel as? any SocketOptionProvider else { return nil }
+        if sendsBulk { set(provider, SocketOption.unsentLow, CInt(unsentBytesMax)) }
+        var refusal: String?
+        if let wanted = limits.congestion, let code = set(provider, SocketOption.congestion, CongestionName(wanted)) {
+            refusal = "\(wanted): \(explain(code))"
+        }
+        guard let name: CongestionName = get(provider, SocketOption.congestion) else { return nil }
+        return Congestion(name: name.text, refusal: refusal)
     }
 
-    #if os(Linux)
-        /// `TCP_CONGESTION` and `TCP_NOTSENT_LOWAT` as numbers, because glibc's headers lag behind the kernel's.
-        private enum SocketOption {
-            static let congestion: CInt = 13
-            static let unsentLow: CInt = 25
-        }
+    /// `TCP_CONGESTION` and `TCP_NOTSENT_LOWAT` as numbers, because glibc's headers lag behind the kernel's.
+    private enum SocketOption {
+        static let congestion: CInt = 13
+        static let unsentLow: CInt = 25
+    }
 
-        /// Sets a TCP socket option. Returns the errno on failure, otherwise nil.
-        @discardableResult
-        private static func set<Value: Sendable>(
-            _ provider: any SocketOptionProvider, _ option: CInt, _ value: Value
-        ) -> CInt? {
-            var failure: CInt?
-            provider.unsafeSetSocketOption(
-                level: NIOBSDSocket.OptionLevel(rawValue: CInt(IPPROTO_TCP)),
-                name: NIOBSDSocket.Option(rawValue: option), value: value
-            ).assumeIsolated().whenFailure { failure = ($0 as? IOError)?.errnoCode ?? EINVAL }
-            return failure
-        }
+    /// Sets a TCP socket option. Returns the errno on failure, otherwise nil.
+    @discardableResult
+    private static func set<Value: Sendable>(
+        _ provider: any SocketOptionProvider, _ option: CInt, _ value: Value
+    ) -> CInt? {
+        var failure: CInt?
+        provider.unsafeSetSocketOption(
+            level: NIOBSDSocket.OptionLevel(rawValue: CInt(IPPROTO_TCP)),
+            name: NIOBSDSocket.Option(rawValue: option), value: value
+        ).assumeIsolated().whenFailure { failure = ($0 as? IOError)?.errnoCode ?? EINVAL }
+        return failure
+    }
 
-        private static func get<Value: Sendable>(_ provider: any SocketOptionProvider, _ option: CInt) -> Value? {
-            var value: Value?
-            let future: EventLoopFuture<Value> = provider.unsafeGetSocketOption(
-                level: NIOBSDSocket.OptionLevel(rawValue: CInt(IPPROTO_TCP)),
-                name: NIOBSDSocket.Option(rawValue: option))
-            future.assumeIsolated().whenSuccess { value = $0 }
-            return value
-        }
+    private static func get<Value: Sendable>(_ provider: any SocketOptionProvider, _ option: CInt) -> Value? {
+        var value: Value?
+        let future: EventLoopFuture<Value> = provider.unsafeGetSocketOption(
+            level: NIOBSDSocket.OptionLevel(rawValue: CInt(IPPROTO_TCP)),
+            name: NIOBSDSocket.Option(rawValue: option))
+        future.assumeIsolated().whenSuccess { value = $0 }
+        return value
+    }
 
-        private static func explain(_ code: CInt) -> String {
-            switch code {
-            case EPERM: "not allowed to this process; see net.ipv4.tcp_allowed_congestion_control"
-            case ENOENT: "this kernel does not have it; see net.ipv4.tcp_available_congestion_control"
-            default: "system error \(code)"
-            }
+    private static func explain(_ code: CInt) -> String {
+        switch code {
+        case EPERM: "not allowed to this process; see net.ipv4.tcp_allowed_congestion_control"
+        case ENOENT: "this kernel does not have it; see net.ipv4.tcp_available_congestion_control"
+        default: "system error \(code)"
         }
-    #endif
+    }
 }
 
 /// The value of the `TCP_CONGESTION` socket option: a name, zero-padded to `TCP_CA_NAME_MAX` bytes.

@@ -1,12 +1,7 @@
 import Channels
+import Glibc
 import NIOCore
 import NIOPosix
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Darwin)
-    import Darwin
-#endif
 
 /// Opens TCP connections and explains, in an operator's words, why one could not be opened.
 enum TCPConnector {

@@ -23,8 +23,7 @@ public struct JoinToken: Sendable, Hashable {
     public init(authority: [UInt8]) {
         precondition(authority.count == Self.authorityBytes, "a fingerprint of \(authority.count) bytes")
         self.authority = authority
-        var generator = SystemRandomNumberGenerator()
-        secret = (0..<Self.secretBytes).map { _ in UInt8.random(in: 0...255, using: &generator) }
+        secret = (0..<Self.secretBytes).map { _ in UInt8.random(in: 0...255) }
     }
 
     /// Parses a token's text form and verifies its checksum.

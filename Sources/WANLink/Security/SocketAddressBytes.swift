@@ -1,10 +1,5 @@
+import Glibc
 import NIOCore
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Darwin)
-    import Darwin
-#endif
 
 /// Converts IP addresses to and from the 4 or 16 bytes used in certificates.
 enum SocketAddressBytes {

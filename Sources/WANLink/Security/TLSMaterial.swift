@@ -31,8 +31,7 @@ public struct TLSMaterial: Sendable {
     /// checked. ``problem(node:now:)`` checks expiry and name.
     public init(_ texts: Texts, blame: (Part) -> Void = { _ in }) throws(SecurityError) {
         blame(.ca)
-        var authorities: [CertificateDetails] = []
-        for certificate in try PEM.certificates(texts.ca) { authorities.append(CertificateDetails(certificate)) }
+        let authorities = try CertificateDetails.all(inPEM: texts.ca)
         if let stranger = authorities.first(where: { !$0.isAuthority }) {
             throw SecurityError(
                 .notAnAuthority, "the certificate \(stranger.label) is not an authority's",

@@ -9,7 +9,6 @@ import NIOPosix
 /// All state is confined to the event loop.
 final class AcceptedTunnel {
     let line: PeerConnection
-    let peer: NodeNumber?
     private weak var server: TunnelServer?
     private var database: (any Channel)?
     private var isOver = false
@@ -17,14 +16,12 @@ final class AcceptedTunnel {
     private var held: [TunnelEnd.Side: Set<Hold>] = [:]
     private enum Hold { case full, turn }
 
-    init(_ line: PeerConnection, from peer: NodeNumber?, server: TunnelServer) {
+    init(_ line: PeerConnection, server: TunnelServer) {
         self.line = line
-        self.peer = peer
         self.server = server
     }
 
     func start(_ target: TunnelTarget, on eventLoop: any EventLoop) {
-        line.readTunnelPieces()
         let bootstrap = ClientBootstrap(group: eventLoop)
             .connectTimeout(TunnelLimits.connectTimeout)
             .channelOption(.socketOption(.so_keepalive), value: 1)
@@ -51,7 +48,6 @@ final class AcceptedTunnel {
 
     /// Starts the tunnel on an already connected socket, and takes ownership of it.
     func start(socket: CInt, on eventLoop: any EventLoop) {
-        line.readTunnelPieces()
         ClientBootstrap(group: eventLoop)
             .channelOption(.writeBufferWaterMark, value: TunnelLimits.databaseMark)
             .channelOption(.autoRead, value: false)

@@ -104,10 +104,6 @@ final class DialledTunnel: ChannelDuplexHandler, PeerConnectionOwner {
 
     // MARK: PeerConnectionOwner
 
-    func connection(_ connection: PeerConnection, judge hello: PeerHello) -> HelloCheck.Verdict {
-        .refusal("this side dialled")
-    }
-
     func connection(_ connection: PeerConnection, judge welcome: Welcome) -> String? {
         guard welcome.features.contains(.tunnels) else { return "its release does not support tunnels; upgrade it" }
         guard let secured = connection.secured else { return nil }
@@ -132,7 +128,15 @@ final class DialledTunnel: ChannelDuplexHandler, PeerConnectionOwner {
         }
     }
 
-    func connectionWritable(_ connection: PeerConnection) {}
-
     func connectionClosed(_ connection: PeerConnection, reason: String) { fail(connection.refusal ?? reason) }
+}
+
+/// The parameters for dialling a tunnel. Created on the network's event loop and usable on any.
+struct TunnelRoute: Sendable {
+    var address: PeerAddress
+    var hello: PeerHello
+    var limits: PeerConnection.Limits
+    var security: LinkSecurity?
+    /// The `node.id` that the peer's certificate must carry, if known.
+    var wantedID: String?
 }

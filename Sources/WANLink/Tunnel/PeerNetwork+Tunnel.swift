@@ -1,16 +1,6 @@
 import ClusterCore
 import NIOCore
 
-/// The parameters for dialling a tunnel. Created on the network's event loop and usable on any.
-struct TunnelRoute: Sendable {
-    var address: PeerAddress
-    var hello: PeerHello
-    var limits: PeerConnection.Limits
-    var security: LinkSecurity?
-    /// The `node.id` that the peer's certificate must carry, if known.
-    var wantedID: String?
-}
-
 extension PeerNetwork {
     /// Connects to a member's database through that member's agent, on a connection to its peer port. May be called from any
     /// thread; the channel belongs to `eventLoop`.

@@ -8,7 +8,6 @@ import NIOPosix
 ///
 /// All state is confined to the event loop.
 final class TunnelServer {
-    private let tunnelsMax: Int
     private let eventLoop: any EventLoop
     private let logger: Logger
     private var tunnels: [ObjectIdentifier: AcceptedTunnel] = [:]
@@ -17,42 +16,28 @@ final class TunnelServer {
         sliceBytesMax: TunnelLimits.sliceBytesMax, readBytesMax: TunnelLimits.readBytesMax)
     private var isSliceRunning = false
 
-    init(_ configuration: PeerNetwork.Configuration, on eventLoop: any EventLoop) {
-        tunnelsMax = configuration.tunnelsMax
-        logger = configuration.logger
-        limiter = LogLimiter(interval: configuration.warningInterval)
+    init(on eventLoop: any EventLoop, logger: Logger, limiter: LogLimiter) {
         self.eventLoop = eventLoop
+        self.logger = logger
+        self.limiter = limiter
     }
 
     var count: Int { tunnels.count }
 
-    func objection(to hello: PeerHello, _ network: PeerNetwork) -> String? {
-        if hello.purpose == .copy { return nil }
-        guard tunnels.count < tunnelsMax else { return "\(tunnelsMax) tunnels to this node's database are open" }
-        switch network.delegate?.peerNetwork(network, tunnelFor: hello) {
-        case .database, .socketFile: return nil
-        case .refused(let reason): return reason
-        case .none: return network.unavailableReason
-        }
-    }
+    func open(_ line: PeerConnection, to target: TunnelTarget) { add(line).start(target, on: eventLoop) }
 
-    func open(_ line: PeerConnection, _ hello: PeerHello, _ network: PeerNetwork) {
-        if hello.purpose == .copy { return openCopy(line, hello, network) }
-        let target = network.delegate?.peerNetwork(network, tunnelFor: hello) ?? .refused(network.unavailableReason)
-        let tunnel = AcceptedTunnel(line, from: hello.number, server: self)
-        tunnels[ObjectIdentifier(line)] = tunnel
-        tunnel.start(target, on: eventLoop)
-    }
-
-    private func openCopy(_ line: PeerConnection, _ hello: PeerHello, _ network: PeerNetwork) {
-        switch network.delegate?.peerNetwork(network, copyFor: hello) {
-        case .socket(let descriptor):
-            let tunnel = AcceptedTunnel(line, from: hello.number, server: self)
-            tunnels[ObjectIdentifier(line)] = tunnel
-            tunnel.start(socket: descriptor, on: eventLoop)
+    func open(_ line: PeerConnection, copy: CopyStream) {
+        switch copy {
+        case .socket(let descriptor): add(line).start(socket: descriptor, on: eventLoop)
         case .refused(let reason): line.refuse(reason)
-        case .none: line.refuse(network.unavailableReason)
         }
+    }
+
+    private func add(_ line: PeerConnection) -> AcceptedTunnel {
+        let tunnel = AcceptedTunnel(line, server: self)
+        tunnels[ObjectIdentifier(line)] = tunnel
+        line.readTunnelPieces()
+        return tunnel
     }
 
     func received(_ bytes: ByteBuffer, on line: PeerConnection) { tunnels[ObjectIdentifier(line)]?.fromPeer(bytes) }
@@ -65,7 +50,7 @@ final class TunnelServer {
 
     /// Closes the tunnels of a removed member.
     func drop(_ peer: NodeNumber, reason: String) {
-        for tunnel in tunnels.values where tunnel.peer == peer { tunnel.line.close(reason: reason) }
+        for tunnel in tunnels.values where tunnel.line.hello?.number == peer { tunnel.line.close(reason: reason) }
     }
 
     func cannotReach(_ place: String, _ reason: String) {
@@ -99,4 +84,20 @@ struct TunnelEnd: Hashable {
     enum Side: CaseIterable { case peer, database }
     var line: ObjectIdentifier
     var side: Side
+}
+
+/// The local endpoint of a tunnel to this node's database or HTTP API.
+public enum TunnelTarget: Sendable, Equatable {
+    case database(PeerAddress)
+    case socketFile(String)
+    /// The tunnel is refused. Both sides log the reason.
+    case refused(String)
+}
+
+/// The answer to a member's request for a copy of this node's database.
+public enum CopyStream: Sendable, Equatable {
+    /// A connected socket to the copy's sender. The network takes ownership and relays bytes in both directions.
+    case socket(CInt)
+    /// The copy is refused. Both sides log the reason.
+    case refused(String)
 }
