@@ -1,6 +1,7 @@
 import ClusterCore
 import Foundation
 import NIOCore
+import Synchronization
 
 /// Which node of which cluster a log belongs to.
 public struct Identity: Hashable, Sendable, Codable {
@@ -102,7 +103,7 @@ package struct MetadataFile: Sendable {
         guard let end = bytes.readableBytesView.firstIndex(of: UInt8(ascii: "\n")),
             let head = body.readString(length: end - bytes.readerIndex)?.split(separator: " "), head.count == 2,
             head[0].hasPrefix("wolfscale-log-")
-        else { throw .badMetadata(path: path, reason: "it does not begin as such a file does") }
+        else { throw .badMetadata(path: path, reason: "its first line is not a metadata header") }
         guard head[0] == Self.format else { throw .badMetadata(path: path, reason: "a newer release wrote it") }
         body.moveReaderIndex(forwardBy: 1)
         guard UInt32(head[1], radix: 16) == body.checksum(at: body.readerIndex, length: body.readableBytes) else {
@@ -116,7 +117,7 @@ package struct MetadataFile: Sendable {
 
 /// A file with a lower bound of the commit index, so that recovery knows which entries must exist. It is written
 /// periodically without a sync: a stale, torn or missing file is harmless.
-struct CommittedMark: Sendable {
+struct CommitIndexFile: Sendable {
     static let name = "committed"
     private static let bytes = 12
 
@@ -145,5 +146,46 @@ struct CommittedMark: Sendable {
         let file = try disk.open(path, creating: !exists)
         try file.write([bytes], at: 0)
         if isSynced { try file.syncAll() }
+    }
+}
+
+/// A pending write of the log's metadata, its committed mark, or both. The caller of ``ReplicatedLog`` runs it on
+/// another thread, so that a hung disk never blocks the event loop.
+public struct MetadataWrite: Sendable {
+    /// Orders metadata writes: a later write has a higher version.
+    let version: UInt64
+    let metadata: LogMetadata?
+    let committed: LSN?
+    let files: MetadataFiles
+
+    /// Blocks until the metadata is on disk.
+    public func run() -> Result<Void, WALError> {
+        Result { () throws(WALError) in
+            try files.write(version) { () throws(WALError) in
+                if let metadata { try files.metadata.save(metadata) }
+                if let committed { try files.mark.save(committed) }
+            }
+        }
+    }
+}
+
+/// Serialises writes to the metadata and commit index files. They may come from several threads; an outdated write is
+/// skipped.
+final class MetadataFiles: Sendable {
+    let metadata: MetadataFile
+    let mark: CommitIndexFile
+    private let written = Mutex<UInt64>(0)
+
+    init(metadata: MetadataFile, mark: CommitIndexFile) {
+        self.metadata = metadata
+        self.mark = mark
+    }
+
+    func write(_ version: UInt64, _ body: () throws(WALError) -> Void) throws(WALError) {
+        try written.withLock { written throws(WALError) in
+            guard version > written else { return }
+            written = version
+            try body()
+        }
     }
 }

@@ -90,7 +90,7 @@ public final class ReplicatedLog {
 
     public func handle(_ event: RaftEvent, now: Instant) -> Output {
         guard failure == nil else { return Output() }
-        return carryOut(raft.handle(event, now: now), arriving: [])
+        return execute(raft.handle(event, now: now), arriving: [])
     }
 
     /// Handles a Raft message from a peer. `batches` is the payload of an append.
@@ -99,7 +99,7 @@ public final class ReplicatedLog {
     ) throws(WALError) -> Output {
         guard failure == nil else { return Output() }
         guard case .append(var append) = message else {
-            return carryOut(raft.handle(.message(from: peer, message), now: now), arriving: [])
+            return execute(raft.handle(.message(from: peer, message), now: now), arriving: [])
         }
         // Truncating the log waits for the disk, and follows a change of term. It is put off until the new term is on disk,
         // which shows that the disk works. The leader sends the entries again.
@@ -107,7 +107,7 @@ public final class ReplicatedLog {
         let batches = mayTruncate ? [] : batches
         append.batches = []
         for batch in batches { append.batches.append(try batch.descriptor()) }
-        return carryOut(raft.handle(.message(from: peer, .append(append)), now: now), arriving: batches)
+        return execute(raft.handle(.message(from: peer, .append(append)), now: now), arriving: batches)
     }
 
     /// Handles the log writer's report of a completed or failed sync.
@@ -151,7 +151,7 @@ public final class ReplicatedLog {
     public func propose(_ membership: Membership, now: Instant) throws -> Output {
         if let failure { throw WALError.failed(cause: failure) }
         let bytes = try Entry(membership: membership).body.readableBytes
-        return carryOut(try raft.propose(membership, bytes: bytes, now: now), arriving: [])
+        return execute(try raft.propose(membership, bytes: bytes, now: now), arriving: [])
     }
 
     /// Decides a join request, as the leader. The caller proposes any resulting change, and accepts the node once it is
@@ -174,7 +174,7 @@ public final class ReplicatedLog {
     public func install(_ baseline: Baseline, asOf term: Term, now: Instant) -> Output {
         guard failure == nil else { return Output() }
         let event = RaftEvent.provisioned(through: baseline.position, baseline.membership, asOf: term)
-        return carryOut(raft.handle(event, now: now), arriving: [], baseline: baseline)
+        return execute(raft.handle(event, now: now), arriving: [], baseline: baseline)
     }
 
     private func restart(at baseline: Baseline) throws(WALError) {
@@ -204,7 +204,7 @@ public final class ReplicatedLog {
     }
 
     /// Copies the newest committed and durable membership into the metadata, because its entry may be purged later.
-    private func keepMembership() {
+    private func saveCommittedMembership() {
         let kept = metadata.membership?.position.lsn ?? .zero
         guard raft.membershipLSN > kept else { return }
         let final = min(raft.committed, raft.durable)
@@ -266,7 +266,7 @@ public final class ReplicatedLog {
     // MARK: Raft effects
 
     /// Executes Raft's effects in the required order: term and vote, then log changes, then messages.
-    private func carryOut(_ effects: RaftEffects, arriving: [Batch], baseline: Baseline? = nil) -> Output {
+    private func execute(_ effects: RaftEffects, arriving: [Batch], baseline: Baseline? = nil) -> Output {
         do throws(WALError) {
             if let state = effects.hardState {
                 metadata.hardState = state
@@ -274,7 +274,7 @@ public final class ReplicatedLog {
                 voteVersion = version + 1
             }
             if effects.restartLogAfter != nil {
-                guard let baseline else { preconditionFailure("the log is to begin anew without a baseline") }
+                guard let baseline else { preconditionFailure("the log cannot be reset without a baseline") }
                 try restart(at: baseline)
             }
             if let lsn = effects.truncateAfter {
@@ -295,7 +295,7 @@ public final class ReplicatedLog {
             close(error)
             return Output()
         }
-        keepMembership()
+        saveCommittedMembership()
         if !isVoteDurable { held.messages = (held.messages + effects.messages).suffix(Self.heldMessagesMax) }
         return Output(
             messages: isVoteDurable ? effects.messages : [], pump: effects.pump, committed: effects.committed,
@@ -307,5 +307,47 @@ public final class ReplicatedLog {
         guard failure == nil else { return }
         failure = error
         onFailure?(error)
+    }
+}
+
+/// Replication to peers is pulled: the caller asks for the next append whenever a peer's link has capacity.
+extension ReplicatedLog {
+    /// The next AppendEntries for a peer.
+    public enum NextAppend {
+        case send(AppendRequest, [Batch])
+        /// The batches are not cached. Read them with the blocking ``Log/read(from:bytesMax:)``, and check
+        /// ``isWanted(_:by:)`` before sending.
+        case read(AppendRequest)
+    }
+
+    /// The next append for `peer`; nil if it is up to date or a reply is outstanding. Call ``sent(_:_:to:)`` after
+    /// sending, then ask again.
+    public func nextAppend(to peer: NodeNumber, bytesMax: Int) -> NextAppend? {
+        guard failure == nil, isVoteDurable, let request = raft.nextAppend(to: peer) else { return nil }
+        guard request.mayCarryEntries else { return .send(request, []) }
+        return entries.cached(from: request.prev.lsn.next, bytesMax: bytesMax).map {
+            .send(request, request.carried(of: $0))
+        }
+            ?? .read(request)
+    }
+
+    /// Whether `request` is still the next append for `peer`. Its next index or the term may have changed during a disk
+    /// read.
+    public func isWanted(_ request: AppendRequest, by peer: NodeNumber) -> Bool {
+        guard failure == nil, isVoteDurable, let now = raft.nextAppend(to: peer) else { return false }
+        return now.prev == request.prev && now.term == request.term && now.mayCarryEntries
+    }
+
+    /// Records that an append was sent. Returns false if the request was stale; the caller should then stop sending.
+    @discardableResult
+    public func sent(_ request: AppendRequest, _ batches: [Batch], to peer: NodeNumber) -> Bool {
+        raft.sent(request, to: peer, through: batches.last?.last ?? request.prev.lsn)
+    }
+}
+
+extension AppendRequest {
+    /// The subset of `batches`, which follow ``prev``, that this append may include.
+    public func carried(of batches: [Batch]) -> [Batch] {
+        passesOnThrough == nil ? batches : batches.filter { mayCarry($0.last) }
     }
 }

@@ -1,17 +1,16 @@
 import ClusterCore
 import Logging
-import NIOCore
 
 /// A log that has been opened and recovered, but does not run Raft yet. Open it on any thread, then pass it to
 /// ``ReplicatedLog``.
 public struct StoredLog: Sendable {
     public let metadata: LogMetadata
     public let entries: Log
-    public let recovery: Recovery
+    public let recovery: RecoveryReport
     /// A lower bound of the commit index.
     public let committed: LSN
     let file: MetadataFile
-    let mark: CommittedMark
+    let mark: CommitIndexFile
 
     /// Whether a directory contains a log.
     public enum Contents: Sendable, Equatable {
@@ -29,7 +28,7 @@ public struct StoredLog: Sendable {
 
     /// Creates the log of a cluster's first node, with the membership as its first entry.
     package static func bootstrap(
-        in directory: String, log: LogID, identity: Identity, membership: Membership, options: Log.Options,
+        in directory: String, log: LogID, identity: Identity, membership: Membership, options: WALOptions,
         logger: Logger, disk: any Disk = PosixDisk()
     ) throws(WALError) {
         let start = LogPosition(lsn: LSN(1), term: Term(1))
@@ -87,13 +86,13 @@ public struct StoredLog: Sendable {
     ///   ``Log/writeHere(bytesMax:)``.
     /// - Parameter onDurable: Called on the writer thread after each sync. See also ``Log/notify(_:)``.
     package static func open(
-        _ directory: String, options: Log.Options, logger: Logger, disk: any Disk = PosixDisk(),
+        _ directory: String, options: WALOptions, logger: Logger, disk: any Disk = PosixDisk(),
         writesItself: Bool = true,
         onDurable: @escaping @Sendable (DurableNotice) -> Void = { _ in }
     ) throws(WALError) -> StoredLog {
         let file = MetadataFile(disk: disk, directory: directory)
-        let mark = CommittedMark(disk: disk, directory: directory)
-        guard var metadata = try file.load() else { throw .badMetadata(path: file.path, reason: "it is not there") }
+        let mark = CommitIndexFile(disk: disk, directory: directory)
+        guard var metadata = try file.load() else { throw .badMetadata(path: file.path, reason: "the file is missing") }
         // The commit index file is written only periodically, so the saved committed membership may be newer.
         var committed = max(try mark.load(), metadata.membership?.position.lsn ?? .zero)
         if metadata.installing != nil {
@@ -112,7 +111,8 @@ public struct StoredLog: Sendable {
         try mark.save(baseline.position.lsn, isSynced: true)
         try file.save(metadata)
         return StoredLog(
-            metadata: metadata, entries: entries, recovery: Recovery(empty: baseline), committed: baseline.position.lsn,
+            metadata: metadata, entries: entries, recovery: RecoveryReport(empty: baseline),
+            committed: baseline.position.lsn,
             file: file, mark: mark)
     }
 
@@ -122,7 +122,9 @@ public struct StoredLog: Sendable {
             return try LogSummary(
                 base: LogPosition(lsn: recovery.base, term: recovery.baseTerm), runs: recovery.termRuns,
                 last: recovery.last)
-        } catch { throw .badMetadata(path: file.directory, reason: "the terms of its segments do not rise: \(error)") }
+        } catch {
+            throw .badMetadata(path: file.directory, reason: "the terms in its segments are out of order: \(error)")
+        }
     }
 
     /// The memberships in the log, plus the one in the metadata in case its entry was purged.
@@ -139,5 +141,14 @@ extension LogMetadata {
     mutating func finishInstalling(_ baseline: Baseline) {
         membership = baseline.membership
         installing = nil
+    }
+}
+
+extension RecoveryReport {
+    /// The report for an empty log that starts at `baseline`.
+    init(empty baseline: Baseline) {
+        self.init(
+            base: baseline.position.lsn, baseTerm: baseline.position.term, termRuns: [], last: baseline.position.lsn,
+            memberships: [], state: baseline.state, cut: nil, duration: .zero)
     }
 }

@@ -8,13 +8,13 @@ import Synchronization
 /// After ``powerLost(seed:)`` a file holds what was synced, and of the rest each 512-byte sector or not, as the
 /// seed has it; names are those of the last directory sync, with any of the later creations, renames and removals.
 package final class SimulatedDisk: Disk {
-    /// What happens to the operation with a given number; only those that change something are counted.
+    /// A fault injected into the operation with a given number. Only mutating operations are counted.
     package enum Fault: Sendable {
-        /// It fails with this errno; a write leaves a part.
+        /// The operation fails with this errno; a write is applied partially.
         case error(Int32)
-        /// It may or may not take effect, and nothing works any more.
+        /// Power is lost: the operation may or may not take effect, and all later ones fail.
         case powerLoss
-        /// It says that it has worked, and has done nothing.
+        /// The operation reports success but does nothing.
         case lie
     }
 
@@ -32,7 +32,7 @@ package final class SimulatedDisk: Disk {
 
     package var operations: Int { failures.state.withLock { $0.operations } }
 
-    /// It has lost its power: nothing can be read or written any more.
+    /// Whether the disk has lost power, so that all reads and writes fail.
     package var isDead: Bool { failures.isDead }
 
     package func inject(_ fault: Fault, at operation: Int) {
@@ -87,7 +87,7 @@ package final class SimulatedDisk: Disk {
 
     // MARK: Disk
 
-    /// Takes a file away, as an operator does.
+    /// Deletes a file behind the log's back, as an operator might.
     package func erase(_ path: String) {
         state.withLock { state in
             state.names[path] = nil
@@ -167,7 +167,7 @@ final class DiskFailures: Sendable {
         if state.withLock({ $0.isDead }) { throw WALError(operation: operation, path: path, errno: 5) }
     }
 
-    /// Counts the operation and does it: wholly, in part, or not, as the faults want it.
+    /// Counts an operation and performs it completely, partly or not at all, according to the injected faults.
     func perform(_ operation: String, _ path: String, _ body: (_ isWhole: Bool) -> Void) throws(WALError) {
         try checkAlive(operation, path)
         let fault = state.withLock { state in
@@ -201,7 +201,7 @@ package final class SimulatedFile: DiskFile {
             }
         }
 
-        /// What is left of it after a failed sync: file systems keep lengths in their journal.
+        /// What remains of a change after a failed sync: only the file length, which file systems journal.
         var withoutBytes: Change {
             guard case .write(let offset, let bytes) = self else { return self }
             return .write(at: offset + bytes.count, [])

@@ -84,7 +84,7 @@ import Testing
         #expect(try cipher.open(first) == Self.batch(1))
         var bytes = first.bytes.getSlice(at: 0, length: first.header.headerBytes) ?? ByteBuffer()
         bytes.writeBytes(second.bytes.readableBytesView.dropFirst(second.header.headerBytes))
-        #expect(throws: BatchFault.self) { try cipher.open(Batch(header: first.header, bytes: bytes)) }
+        #expect(throws: BatchDecodingError.self) { try cipher.open(Batch(header: first.header, bytes: bytes)) }
     }
 
     @Test func eachSegmentHasItsOwnKeyAndOneMasterKey() throws {

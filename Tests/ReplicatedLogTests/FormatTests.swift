@@ -132,12 +132,12 @@ import Testing
         try Recorded.check(
             LSN(40), "2800000000000000 c9d313c3",
             write: {
-                try CommittedMark(disk: disk, directory: SimulatedLog.directory).save($0)
+                try CommitIndexFile(disk: disk, directory: SimulatedLog.directory).save($0)
                 $1.writeBytes(try #require(disk.contents(SimulatedLog.directory + "/committed")))
             },
             read: {
                 disk.put(SimulatedLog.directory + "/committed", Array($0.readableBytesView))
-                return try CommittedMark(disk: disk, directory: SimulatedLog.directory).load()
+                return try CommitIndexFile(disk: disk, directory: SimulatedLog.directory).load()
             })
     }
 }

@@ -17,7 +17,7 @@ import Testing
         let log = try log(count: 18)
         defer { log.log.close() }
         #expect(log.log.segments.map(\.first.rawValue) == [1, 5, 9, 13, 17])
-        #expect(try log.log.purge(through: LSN(3), olderThan: .max) == Log.Purged())
+        #expect(try log.log.purge(through: LSN(3), olderThan: .max) == Log.PurgeResult())
         let sizeBytes = log.log.sizeBytes
         let purged = try log.log.purge(through: LSN(11), olderThan: .max)
         #expect(purged.segments == 2)

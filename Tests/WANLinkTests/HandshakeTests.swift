@@ -18,16 +18,16 @@ import Testing
     @Test func helloAndWelcomeSurviveTheWire() throws {
         for purpose in ConnectionPurpose.allCases {
             var hello = HandshakeTests.hello(purpose)
-            if purpose == .bulk { hello.stream = BulkStream(session: 9, index: 1, count: 4) }
+            if purpose == .bulk { hello.stream = BulkStreamID(session: 9, index: 1, count: 4) }
             var bytes = ByteBuffer()
             hello.write(to: &bytes)
             bytes.writeString("from a later release")
             #expect(try PeerHello(from: &bytes) == hello)
         }
-        let welcome = Welcome(protocolVersion: 1, features: [], number: NodeNumber(3), id: "c")
+        let welcome = HelloReply(protocolVersion: 1, features: [], number: NodeNumber(3), id: "c")
         var bytes = ByteBuffer()
         welcome.write(to: &bytes)
-        #expect(try Welcome(from: &bytes) == welcome)
+        #expect(try HelloReply(from: &bytes) == welcome)
     }
 
     @Test func everyCutHelloIsMalformed() {
@@ -45,12 +45,12 @@ import Testing
         var hello = ByteBuffer(bytes: bytes)
         var welcome = hello
         do { _ = try PeerHello(from: &hello) } catch { #expect(!error.description.isEmpty) }
-        do { _ = try Welcome(from: &welcome) } catch { #expect(!error.description.isEmpty) }
+        do { _ = try HelloReply(from: &welcome) } catch { #expect(!error.description.isEmpty) }
     }
 
     @Test func aStrangerIsToldWhy() {
         func reason(_ hello: PeerHello, me: PeerIdentity? = HandshakeTests.me) -> String? {
-            switch HelloCheck.judge(hello, me: me) {
+            switch HelloValidator.validate(hello, me: me) {
             case .welcome: nil
             case .refusal(let reason): reason
             }
@@ -73,7 +73,7 @@ import Testing
         hello.protocols = 1...5
         hello.features = LinkFeatures(rawValue: .max)
         #expect(
-            HelloCheck.judge(hello, me: HandshakeTests.me)
-                == .welcome(Welcome(protocolVersion: 1, features: .supported, number: NodeNumber(1), id: "a")))
+            HelloValidator.validate(hello, me: HandshakeTests.me)
+                == .welcome(HelloReply(protocolVersion: 1, features: .supported, number: NodeNumber(1), id: "a")))
     }
 }

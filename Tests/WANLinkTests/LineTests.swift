@@ -111,7 +111,7 @@ import Testing
             try await one.delegate.wait { !$0.connected.isEmpty }
             try await relay.setFrozen(true)
             try await one.delegate.wait { $0.connected.isEmpty }
-            while try await two.onLoop({ $0.hasLines(from: NodeNumber(1)) }) {
+            while try await two.onLoop({ $0.hasConnections(from: NodeNumber(1)) }) {
                 try await Task.sleep(for: .milliseconds(10))
             }
         } while !one.delegate.notes.disconnections.contains(where: { $0.contains("silent for 500 ms") })

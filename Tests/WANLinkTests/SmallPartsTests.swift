@@ -26,7 +26,7 @@ import Testing
     @Test func anyByteKeepsALineAlive() {
         var keepalive = Keepalive()
         for _ in 0..<100 {
-            keepalive.heard()
+            keepalive.recordTraffic()
             let actions = (0..<4).map { _ in keepalive.tick() }
             #expect(!actions.contains(.dead))
         }
@@ -34,7 +34,7 @@ import Testing
 
     @Test func backoffDoublesWithJitterUpToASecond() {
         var random = SplitMix64(seed: 1)
-        var backoff = Backoff()
+        var backoff = ReconnectBackoff()
         let expected: [Int64] = [50, 100, 200, 400, 800, 1_000, 1_000, 1_000]
         for whole in expected {
             let wait = backoff.next(using: &random).nanoseconds / 1_000_000
@@ -58,7 +58,7 @@ import Testing
             ("refused", .milliseconds(59_500)),
             ("timed out", .seconds(119)),
         ]
-        let news = complaints.map { word.isNews($0.0, now: start + $0.1) }
+        let news = complaints.map { word.shouldLog($0.0, now: start + $0.1) }
         #expect(news == [true, false, true, false, true])
     }
 
@@ -72,9 +72,9 @@ import Testing
     }
 
     @Test func theRoundTripIsSmoothed() {
-        var roundTrip = RoundTrip(previous: nil, sampleNanoseconds: 8_000)
+        var roundTrip = RoundTripEstimate(previous: nil, sampleNanoseconds: 8_000)
         #expect(roundTrip.duration == .nanoseconds(8_000))
-        roundTrip = RoundTrip(previous: roundTrip, sampleNanoseconds: 16_000)
+        roundTrip = RoundTripEstimate(previous: roundTrip, sampleNanoseconds: 16_000)
         #expect(roundTrip.duration == .nanoseconds(9_000))
     }
 

@@ -66,14 +66,14 @@ import Testing
         let features = LinkFeatures(rawValue: 0b1111)
         var hello = PeerHello(
             purpose: .bulk, clusterID: "c1", number: NodeNumber(2), id: "db2", to: NodeNumber(1),
-            stream: BulkStream(session: 9, index: 1, count: 4))
+            stream: BulkStreamID(session: 9, index: 1, count: 4))
         (hello.protocols, hello.features) = (1...1, features)
         try Recorded.check(
             hello, "0001 0001 000000000000000f 02 0002 0001 0002 6331 0003 646232 0000000000000009 01 04",
             write: { $0.write(to: &$1) }, read: { try PeerHello(from: &$0) })
         try Recorded.check(
-            Welcome(protocolVersion: 1, features: features, number: NodeNumber(1), id: "db1"),
-            "0001 000000000000000f 0001 0003 646231", write: { $0.write(to: &$1) }, read: { try Welcome(from: &$0) })
+            HelloReply(protocolVersion: 1, features: features, number: NodeNumber(1), id: "db1"),
+            "0001 000000000000000f 0001 0003 646231", write: { $0.write(to: &$1) }, read: { try HelloReply(from: &$0) })
         #expect(PeerHello.supportedProtocols.contains(1), "members of the release before speak no other one")
         #expect(LinkFeatures.supported.isSuperset(of: features), "members of the release before need them")
     }

@@ -22,12 +22,12 @@ public struct CommitGate: Sendable {
     private var end = LSN.zero
     private var committed = LSN.zero
     /// Captured transactions that are not yet committed, in binlog order. The last `gathered` form the next batch.
-    private var waiting: Deque<Waiting> = []
+    private var waiting: Deque<PendingCommit> = []
     public private(set) var waitingBytes = 0
     private var gathered = 0
     private var gatheredBytes = 0
     /// Whether the next batch holds a transaction fragment, which cannot share a batch.
-    private var gathersPiece = false
+    private var gathersFragment = false
 
     /// Transactions that awaited an ACK when a connection closed, in binlog order. If they commit before the reconnect,
     /// the server does not resend them but still waits.
@@ -39,7 +39,7 @@ public struct CommitGate: Sendable {
     private var owed: SourcePosition?
     private var holds: Holds = []
 
-    private struct Waiting {
+    private struct PendingCommit {
         /// The LSN that must commit before the ACK; ``LSN/limit`` until the transaction is proposed.
         var lsn: LSN
         let transaction: Transaction
@@ -153,23 +153,23 @@ public struct CommitGate: Sendable {
             awaitLogged(transaction)
             return .skip
         }
-        waiting.append(Waiting(lsn: .limit, transaction: transaction))
+        waiting.append(PendingCommit(lsn: .limit, transaction: transaction))
         waitingBytes += transaction.bytes
         gathered += 1
         gatheredBytes += transaction.bytes
-        gathersPiece = transaction.part != .whole
+        gathersFragment = transaction.part != .whole
         return .gather
     }
 
     private func fits(_ transaction: Transaction) -> Bool {
-        transaction.part == .whole && !gathersPiece && gathered < batchEntriesMax
+        transaction.part == .whole && !gathersFragment && gathered < batchEntriesMax
             && gatheredBytes + transaction.bytes <= Self.batchBytesMax
     }
 
     /// Queues the ACK for a transaction that is already in the log, to be sent once it is committed.
     private mutating func awaitLogged(_ transaction: Transaction) {
         guard transaction.ackWanted else { return }
-        waiting.append(Waiting(lsn: end, transaction: transaction))
+        waiting.append(PendingCommit(lsn: end, transaction: transaction))
         waitingBytes += transaction.bytes
     }
 
@@ -245,5 +245,33 @@ public struct CommitGate: Sendable {
         let bytes = max(waitingBytes, queuedBytes)
         if bytes > Self.backlogBytesMax { return hold(.backlog, true) }
         return bytes < Self.backlogBytesMax / 2 ? hold(.backlog, false) : nil
+    }
+}
+
+/// The kind of item that the binlog capture has read: a whole transaction, a fragment or a marker.
+public enum CapturedPart: Sendable, Hashable {
+    /// A complete transaction.
+    case whole
+    /// A large transaction comes as `first`, any number of `middle`, `last`, with the same GTID and with nothing between.
+    case first, middle, last
+    /// The server died while writing the transaction and never committed it, so its fragments are void. Carries no
+    /// events.
+    case abandoned
+    /// A binlog incident: the server could not log all changes of the previous transaction, which has the same GTID.
+    /// This happens with non-transactional tables. Carries no events.
+    case incident
+
+    public var endsTransaction: Bool { self == .whole || self == .last }
+}
+
+/// Binlog coordinates at the primary that wrote a transaction: where the transaction ends.
+public struct SourcePosition: Hashable, Sendable {
+    /// The binlog's base name, at most 255 bytes of UTF-8.
+    public var file: String
+    public var offset: UInt64
+
+    public init(file: String, offset: UInt64) {
+        self.file = file
+        self.offset = offset
     }
 }

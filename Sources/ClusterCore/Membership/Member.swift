@@ -1,10 +1,10 @@
 /// A member's role: whether it votes, and whether it has a database.
 public enum Role: String, Sendable, Hashable, Codable, CaseIterable {
-    /// Votes and has a database.
+    /// A member that votes and has a database.
     case voter
     /// Votes and keeps the log, has no database and never leads.
     case witness
-    /// Has a database, does not vote.
+    /// A member that has a database but no vote.
     case learner
 
     public var votes: Bool {
@@ -52,5 +52,66 @@ public struct Member: Sendable, Hashable, Codable {
         self.promoteTo = promoteTo
         self.galera = galera
         self.log = log
+    }
+}
+
+/// Why a member's role cannot be changed.
+public struct RoleChangeRefusal: Error, Hashable, Sendable {
+    public let reason: String
+}
+
+extension Member {
+    /// The same member with another role. A voter loses its vote at once; a learner gets one when it has caught up.
+    public func changing(to role: Role) throws(RoleChangeRefusal) -> Member {
+        guard self.role != .witness, promoteTo != .witness, role != .witness else {
+            throw RoleChangeRefusal(
+                reason: "a witness has no database: remove the host, and let it join again with an empty data_dir")
+        }
+        var changed = self
+        changed.promoteTo = nil
+        switch role {
+        case .voter: if self.role != .voter { changed.promoteTo = .voter }
+        case .learner, .witness: changed.role = .learner
+        }
+        return changed
+    }
+}
+
+/// Identifies the Galera cluster that a bridge member serves. Recorded in the membership when it joins.
+public struct GaleraIdentity: Sendable, Hashable, Codable {
+    /// The cluster's `wsrep_cluster_state_uuid`, which changes if it is rebuilt.
+    public var stateID: String
+    /// The cluster's `wsrep_gtid_domain_id`: the GTID domain of its own writes.
+    public var domain: UInt32
+    /// The cluster's `gtid_binlog_state` when it joined. Transactions up to this state are not expected in the log.
+    public var baseline: String
+    /// The GTID state of orphan transactions that an administrator has accepted. Only this cluster has them, and they
+    /// are never replicated.
+    public var accepted: String?
+
+    public init(stateID: String, domain: UInt32, baseline: String, accepted: String? = nil) {
+        self.stateID = stateID
+        self.domain = domain
+        self.baseline = baseline
+        self.accepted = accepted
+    }
+
+    public var baselineState: GTIDState { GTIDState(baseline) ?? GTIDState() }
+    public var acceptedState: GTIDState { accepted.flatMap { GTIDState($0) } ?? GTIDState() }
+}
+
+extension Membership {
+    /// The combined GTID state of all Galera sites before they joined the bridge. Every site must contain it.
+    public var galeraBaseline: GTIDState {
+        var state = GTIDState()
+        for member in members { if let galera = member.galera { state.advance(to: galera.baselineState) } }
+        return state
+    }
+
+    /// The GTIDs that a Galera site may have although the log lacks them: baselines and accepted orphans.
+    public var galeraKnown: GTIDState {
+        var state = galeraBaseline
+        for member in members { if let galera = member.galera { state.advance(to: galera.acceptedState) } }
+        return state
     }
 }

@@ -1,3 +1,53 @@
+/// An entry by LSN and term. Two logs that hold an entry of the same LSN and term are equal up to it (Raft, section 5.3).
+public struct LogPosition: Sendable, Hashable, Codable, CustomStringConvertible {
+    public var lsn: LSN
+    public var term: Term
+
+    public init(lsn: LSN, term: Term) {
+        self.lsn = lsn
+        self.term = term
+    }
+
+    public static let zero = LogPosition(lsn: .zero, term: .zero)
+
+    public var description: String { "\(lsn)@\(term)" }
+
+    /// Whether a log that ends here is at least as up to date as one that ends at `other` (Raft, section 5.4.1).
+    public func isUpToDate(with other: LogPosition) -> Bool { (term, lsn) >= (other.term, other.lsn) }
+}
+
+/// A batch without its payload: consecutive entries of one term. The leader creates it once, and it is stored
+/// atomically and never split, so two logs can diverge only at a batch boundary.
+///
+/// A no-op or a membership change is always alone in its batch.
+public struct BatchDescriptor: Sendable, Hashable {
+    public var first: LSN
+    /// The number of entries in the batch; at least 1.
+    public var count: Int
+    public var term: Term
+    /// The payload size. Raft does not interpret it.
+    public var bytes: Int
+    /// The new membership, if the batch is a membership change.
+    public var membership: Membership?
+
+    public init(first: LSN, count: Int, term: Term, bytes: Int, membership: Membership? = nil) {
+        self.first = first
+        self.count = count
+        self.term = term
+        self.bytes = bytes
+        self.membership = membership
+    }
+
+    public var last: LSN { LSN(first.rawValue + UInt64(count) - 1) }
+    public var end: LogPosition { LogPosition(lsn: last, term: term) }
+
+    /// Whether all fields are in range. Descriptors received from peers are untrusted.
+    var isWellFormed: Bool {
+        count >= 1 && count <= Int(Int32.max) && first > .zero && first.rawValue <= UInt64(Int64.max) && bytes >= 0
+            && (membership == nil || count == 1)
+    }
+}
+
 /// Where a term's entries begin in a log.
 public struct TermRun: Sendable, Hashable {
     public var first: LSN

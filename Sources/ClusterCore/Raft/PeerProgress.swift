@@ -27,14 +27,14 @@ public struct PeerProgress: Sendable {
     /// The send time of the newest heartbeat that the peer answered. Initially the time when tracking began.
     var confirmed: Instant
     /// The send time of the newest answered heartbeat. Unlike `confirmed`, nil until the peer really answers.
-    var answeredBeat: Instant?
+    var answeredHeartbeat: Instant?
     /// The peer's clock in its newest heartbeat reply: a lower bound of its current time.
     var clock: Instant?
     /// The last matching LSN in the peer's latest heartbeat reply. If it stalls short of what was sent, appends were
     /// lost.
     var received: LSN = .zero
     /// The commit index sent in the last append.
-    var commitTold: LSN = .zero
+    var commitSent: LSN = .zero
     /// Whether the peer must be sent the commit index even without new entries.
     var owesCommit = false
     /// Whether a probing append is in flight.
@@ -43,7 +43,7 @@ public struct PeerProgress: Sendable {
     var repeatsProbe = false
     /// Whether to send an empty append to detect lost appends.
     var checksArrival = false
-    var standby = StandbyProgress()
+    var standby = ForwardingProgress()
 
     init(peer: NodeNumber, votes: Bool, next: LSN, now: Instant) {
         self.peer = peer
@@ -52,7 +52,7 @@ public struct PeerProgress: Sendable {
         confirmed = now
     }
 
-    func tellsCommit(_ committed: LSN) -> Bool { owesCommit && !standby.isFed && commitTold < committed }
+    func mustSendCommit(_ committed: LSN) -> Bool { owesCommit && !standby.isFed && commitSent < committed }
 
     mutating func probe(from next: LSN) {
         state = .probe
@@ -68,4 +68,29 @@ public struct PeerProgress: Sendable {
         isProbing = false
         repeatsProbe = false
     }
+}
+
+/// The volatile state that a node has only while it is the Raft leader.
+struct RaftLeaderState: Sendable {
+    struct LeadershipTransfer: Sendable {
+        let target: NodeNumber
+        let deadline: Instant
+    }
+
+    /// The progress of all other members, sorted by node number.
+    var peers: [PeerProgress]
+    /// The LSN of the first entry in this leader's term.
+    let noOp: LSN
+    /// No commit is acknowledged before this time, because the previous leader's lease may still be valid.
+    var confirmsFrom = Instant.zero
+    /// No commit is acknowledged from this time on, because a standby site may take over.
+    var siteLeaseUntil = Instant.zero
+    let since: Instant
+    var heartbeatDue: Instant
+    /// When the commit index was last sent to idle followers.
+    var commitPushedAt = Instant.zero
+    var commitPushPending = false
+    var transfer: LeadershipTransfer?
+    /// A reusable buffer for sorting match indexes, so that computing the commit index does not allocate.
+    var scratch: [UInt64] = []
 }

@@ -42,7 +42,7 @@ extension Raft {
     mutating func follow(_ peer: NodeNumber, _ now: Instant, _ effects: inout RaftEffects) {
         if role != .follower { becomeFollower(reason: .leaderAppeared(peer), now, &effects) }
         setLeader(peer, &effects)
-        follower.heard(now)
+        follower.recordContact(now)
         resetElectionDeadline(now)
     }
 
@@ -62,7 +62,7 @@ extension Raft {
         let peers = others.map {
             PeerProgress(peer: $0.number, votes: $0.role.votes, next: firstEntry.first, now: now)
         }
-        leadership = Leadership(peers: peers, noOp: firstEntry.first, since: now, heartbeatDue: now)
+        leadership = RaftLeaderState(peers: peers, noOp: firstEntry.first, since: now, heartbeatDue: now)
         renewSiteLease()
         changeRole(to: .leader, reason: reason, &effects)
         setLeader(node, &effects)
@@ -96,7 +96,7 @@ extension Raft {
             if role != .leader { resetElectionDeadline(now) }
             return effects.note(.electionNotStarted(obstacle))
         }
-        askForVotes(kind, isPreVote: kind != .transfer, now, &effects)
+        requestVotes(kind, isPreVote: kind != .transfer, now, &effects)
     }
 
     private func electionObstacle(_ kind: Election.Kind) -> ElectionObstacle? {
@@ -106,13 +106,13 @@ extension Raft {
         if term.era > (memberships.records.last?.position.term.era ?? term.era) { return .superseded }
         guard let role = roleForElection, role.votes else { return .notEligible(ownRole) }
         switch kind {
-        case .timeout: return electsItself ? nil : .automaticElectionDisabled
+        case .timeout: return electsAutomatically ? nil : .automaticElectionDisabled
         case .forced, .transfer: return !role.mayLead ? .notEligible(role) : mayLead ? nil : .mayNotLead
         }
     }
 
     /// - Parameter preVote: The successful pre-vote that precedes this election, if any.
-    private mutating func askForVotes(
+    private mutating func requestVotes(
         _ kind: Election.Kind, isPreVote: Bool, after preVote: Election? = nil, _ now: Instant,
         _ effects: inout RaftEffects
     ) {
@@ -124,14 +124,15 @@ extension Raft {
         resetElectionDeadline(now, isRetry: !isPreVote)
         if isEarly, !isPreVote {
             // Followers detect a leader's exit simultaneously and may split the vote, so retry soon.
-            electionDeadline = now.advanced(byNanoseconds: timing.goneSpread * 2 + random.below(timing.goneSpread * 4))
+            electionDeadline = now.advanced(
+                byNanoseconds: timing.leaderExitJitter * 2 + random.below(timing.leaderExitJitter * 4))
         }
         follower.newTerm(matched: sharedWithEveryLeader)
         setLeader(nil, &effects)
         election = Election(
             kind: kind, round: round, isPreVote: isPreVote, isEarly: isEarly, granted: [node],
-            overtakesLease: overtakesLease, askAgainAt: now)
-        self.election?.askAgain(after: now, timing)
+            overtakesLease: overtakesLease, retryAt: now)
+        self.election?.scheduleRetry(after: now, timing)
         changeRole(to: isPreVote ? .preCandidate : .candidate, reason: reason(of: kind, isPreVote), &effects)
         effects.note(.electionStarted(round: round, isPreVote: isPreVote))
         sendVoteRequests(&effects)
@@ -171,8 +172,8 @@ extension Raft {
             }
             resetElectionDeadline(now)
         }
-        guard now >= election.askAgainAt else { return }
-        self.election?.askAgain(after: now, timing)
+        guard now >= election.retryAt else { return }
+        self.election?.scheduleRetry(after: now, timing)
         sendVoteRequests(&effects)
     }
 
@@ -207,7 +208,7 @@ extension Raft {
         if election.isPreVote {
             // Do not campaign in a site that is partitioned from all others: its leader could acknowledge no write.
             guard blocksTakeover({ election.granted.contains($0) || election.refusals[$0] != nil }) else { return }
-            askForVotes(election.kind, isPreVote: false, after: election, now, &effects)
+            requestVotes(election.kind, isPreVote: false, after: election, now, &effects)
         } else {
             becomeLeader(election, now, &effects)
         }
@@ -223,7 +224,7 @@ extension Raft {
         let overtakesLease = role == .leader || follower.mayTrustLeader(now, timing)
         if request.isPreVote {
             refusal = preVoteRefusal(request, now)
-        } else if request.round > term, !request.overridesLeader, hearsLeader(now) {
+        } else if request.round > term, !request.overridesLeader, hasLeaderContact(now) {
             refusal = .leaderIsAlive
         } else {
             if request.round > term { adopt(request.round, from: peer, leader: nil, now, &effects) }
@@ -243,7 +244,7 @@ extension Raft {
 
     private func preVoteRefusal(_ request: VoteRequest, _ now: Instant) -> VoteRefusal? {
         guard request.round > term else { return .termIsOver }
-        if !request.overridesLeader, hearsLeader(now) { return .leaderIsAlive }
+        if !request.overridesLeader, hasLeaderContact(now) { return .leaderIsAlive }
         return request.last.isUpToDate(with: log.end) ? nil : .logIsBehind
     }
 
@@ -256,7 +257,7 @@ extension Raft {
     }
 
     /// Whether a leader of the present term is alive, as far as this node can tell (thesis, section 4.2.3).
-    private func hearsLeader(_ now: Instant) -> Bool {
+    private func hasLeaderContact(_ now: Instant) -> Bool {
         if role == .leader { return true }
         guard !follower.leaderIsGone, let heard = follower.leaderContact else { return false }
         return now.nanoseconds(since: heard) < timing.electionMin
@@ -267,11 +268,11 @@ extension Raft {
     ///
     /// A short random delay lets the other followers detect the exit too, and avoids split votes.
     mutating func processEnded(of peer: NodeNumber, _ now: Instant, _ effects: inout RaftEffects) {
-        guard role == .follower, leader == peer, electsItself else { return }
+        guard role == .follower, leader == peer, electsAutomatically else { return }
         follower.leaderIsGone = true
         setLeader(nil, &effects)
         guard canServe else { return }
-        let soon = now.advanced(byNanoseconds: random.below(timing.goneSpread))
+        let soon = now.advanced(byNanoseconds: random.below(timing.leaderExitJitter))
         electionDeadline = min(electionDeadline, soon)
     }
 
@@ -330,13 +331,13 @@ struct Election: Sendable {
     /// Whether a voter reported that the previous leader's lease may still be valid.
     var overtakesLease: Bool
     /// When to resend the vote request to members that have not granted it.
-    var askAgainAt: Instant
+    var retryAt: Instant
 
     var overridesLeader: Bool { kind != .timeout }
 
     /// Schedules the next vote request. Early elections retry quickly, because all followers detect a leader's exit
     /// within milliseconds.
-    mutating func askAgain(after now: Instant, _ timing: RaftTiming) {
-        askAgainAt = now.advanced(byNanoseconds: isEarly ? timing.goneSpread / 2 : timing.heartbeat)
+    mutating func scheduleRetry(after now: Instant, _ timing: RaftTiming) {
+        retryAt = now.advanced(byNanoseconds: isEarly ? timing.leaderExitJitter / 2 : timing.heartbeat)
     }
 }

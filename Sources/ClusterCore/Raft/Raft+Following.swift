@@ -20,7 +20,7 @@ extension Raft {
         _ append: AppendEntries, from peer: NodeNumber, _ now: Instant, _ effects: inout RaftEffects
     ) {
         guard isWellFormed(append) else {
-            return effects.note(.malformed(from: peer, "its batches do not follow each other"))
+            return effects.note(.malformed(from: peer, "its batches are not consecutive"))
         }
         if append.isPassedOn {
             guard accept(passedOn: append, from: peer, now) else { return }
@@ -96,7 +96,9 @@ extension Raft {
         if let first = missing.first, first.first <= log.last {
             guard first.first > follower.matched, log.term(at: first.first) != first.term else {
                 effects.note(
-                    .malformed(from: peer, "batch \(first.first)+\(first.count)@\(first.term) was cut differently"))
+                    .malformed(
+                        from: peer,
+                        "batch \(first.first)+\(first.count)@\(first.term) has different boundaries in the local log"))
                 return false
             }
             truncate(after: first.first.previous, &effects)
@@ -174,7 +176,7 @@ struct FollowerState: Sendable {
     private(set) var lastLeader: Instant?
     /// Whether the leader's process appears to have exited, with no message from it since.
     var leaderIsGone = false
-    var standby = StandbyState()
+    var standby = ForwardingState()
 
     init(matched: LSN, heard: Instant) {
         self.matched = matched
@@ -186,7 +188,7 @@ struct FollowerState: Sendable {
         self.matched = matched
         leaderCommit = .zero
         settlesAt = nil
-        standby = StandbyState()
+        standby = ForwardingState()
         forgetLeader()
     }
 
@@ -196,7 +198,7 @@ struct FollowerState: Sendable {
         leaderIsGone = false
     }
 
-    mutating func heard(_ now: Instant) {
+    mutating func recordContact(_ now: Instant) {
         leaderContact = now
         leaderIsGone = false
         noteLeader(now)

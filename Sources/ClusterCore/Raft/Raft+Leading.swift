@@ -34,15 +34,15 @@ extension Raft {
         guard let due = leadership?.heartbeatDue, now >= due else { return }
         leadership?.heartbeatDue = now.advanced(byNanoseconds: timing.heartbeat)
         let lease = min(leaderKnownUntil?.nanoseconds(since: now) ?? 0, timing.lease)
-        for index in peers.indices { beat(index, lease: lease, now, &effects) }
-        nameFeeders(now, &effects)
+        for index in peers.indices { sendHeartbeat(index, lease: lease, now, &effects) }
+        assignFeeders(now, &effects)
         if isCaretaker { handOver(now, &effects) }
-        askTransferTarget(&effects)
+        sendTimeoutNow(&effects)
     }
 
     /// Sends a heartbeat to one peer.
     /// - Parameter lease: The remainder of the leader's lease, in nanoseconds.
-    private mutating func beat(_ index: Int, lease: UInt64, _ now: Instant, _ effects: inout RaftEffects) {
+    private mutating func sendHeartbeat(_ index: Int, lease: UInt64, _ now: Instant, _ effects: inout RaftEffects) {
         guard let peer = leadership?.peers[index] else { return }
         // The follower's lease counts from an earlier reading of its clock, so it expires before the leader's however
         // long the heartbeat is delayed.
@@ -87,7 +87,7 @@ extension Raft {
             mayCarryEntries = !progress.repeatsProbe && needsEntries
         case .replicate:
             mayCarryEntries = needsEntries
-            guard mayCarryEntries || progress.checksArrival || progress.tellsCommit(committed) else { return nil }
+            guard mayCarryEntries || progress.checksArrival || progress.mustSendCommit(committed) else { return nil }
         }
         let prev = progress.next.previous
         guard let prevTerm = log.term(at: prev) else { return nil }
@@ -112,14 +112,14 @@ extension Raft {
             leadership?.peers[index].next = through.next
             leadership?.peers[index].checksArrival = false
         }
-        leadership?.peers[index].commitTold = request.commit
+        leadership?.peers[index].commitSent = request.commit
         leadership?.peers[index].owesCommit = false
         return true
     }
 
     /// Probes `peer` without entries after a reconnect. Appends may have been lost, and entries sent beyond a gap would
     /// be rejected and waste bandwidth.
-    mutating func resetLine(to peer: NodeNumber, _ effects: inout RaftEffects) {
+    mutating func probeAfterReconnect(to peer: NodeNumber, _ effects: inout RaftEffects) {
         guard let index = index(of: peer), let progress = leadership?.peers[index] else { return }
         switch progress.state {
         case .needsProvision: return
@@ -136,7 +136,7 @@ extension Raft {
     mutating func receive(
         _ reply: AppendReply, from peer: NodeNumber, _ now: Instant, _ effects: inout RaftEffects
     ) {
-        guard let index = answering(peer, term: reply.term, now, &effects) else { return }
+        guard let index = recordReply(peer, term: reply.term, now, &effects) else { return }
         switch reply.verdict {
         case .accepted(let durable, let received):
             accepted(index, durable: durable, received: received, now, &effects)
@@ -148,10 +148,10 @@ extension Raft {
     mutating func receive(
         _ reply: HeartbeatReply, from peer: NodeNumber, _ now: Instant, _ effects: inout RaftEffects
     ) {
-        guard let index = answering(peer, term: reply.term, now, &effects), let progress = leadership?.peers[index]
+        guard let index = recordReply(peer, term: reply.term, now, &effects), let progress = leadership?.peers[index]
         else { return }
         leadership?.peers[index].confirmed = max(progress.confirmed, min(reply.sentAt, now))
-        leadership?.peers[index].answeredBeat = max(progress.answeredBeat ?? .zero, min(reply.sentAt, now))
+        leadership?.peers[index].answeredHeartbeat = max(progress.answeredHeartbeat ?? .zero, min(reply.sentAt, now))
         renewSiteLease()
         // Appends may still be in flight, but if none arrived since the last heartbeat they may be lost.
         if progress.state == .replicate, reply.received < progress.next.previous,
@@ -167,7 +167,7 @@ extension Raft {
     }
 
     /// Records a reply and returns its sender's index in `peers`; nil unless this node leads the reply's term.
-    private mutating func answering(
+    private mutating func recordReply(
         _ peer: NodeNumber, term answerTerm: Term, _ now: Instant, _ effects: inout RaftEffects
     ) -> Int? {
         guard membership[peer] != nil else { return nil }
@@ -201,7 +201,7 @@ extension Raft {
         guard durable > progress.match else { return }
         leadership?.peers[index].match = durable
         advanceCommit(now, &effects)
-        if leadership?.transfer?.target == progress.peer { askTransferTarget(&effects) }
+        if leadership?.transfer?.target == progress.peer { sendTimeoutNow(&effects) }
     }
 
     private mutating func replicate(_ index: Int, from next: LSN, _ effects: inout RaftEffects) {
@@ -220,7 +220,7 @@ extension Raft {
         case .replicate: guard prev >= progress.match, prev < progress.next else { return }
         }
         guard let first = runs.first, runs.count <= AppendReply.runsMax, last >= first.first, last <= prev else {
-            return effects.note(.malformed(from: progress.peer, "it rejects \(prev) without saying what it has"))
+            return effects.note(.malformed(from: progress.peer, "it rejects \(prev) without valid term runs"))
         }
         if prev == progress.match, prev == progress.next.previous, prev > .zero {
             // The peer denies entries that it acknowledged. Lowering its match index can only delay commits, which is
@@ -231,23 +231,23 @@ extension Raft {
         let floor = leadership?.peers[index].match ?? .zero
         let agreed = log.lastCommon(with: runs, through: last) ?? log.edge(before: first.first)
         guard let agreed = agreed.map({ max($0, floor) }), agreed >= log.base.lsn else {
-            return leaveBehind(index, common: max(floor, first.first), &effects)
+            return markNeedsProvision(index, common: max(floor, first.first), &effects)
         }
         leadership?.peers[index].probe(from: agreed.next)
         effects.pump.append(progress.peer)
     }
 
-    private mutating func leaveBehind(_ index: Int, common: LSN, _ effects: inout RaftEffects) {
+    private mutating func markNeedsProvision(_ index: Int, common: LSN, _ effects: inout RaftEffects) {
         leadership?.peers[index].state = .needsProvision
         guard let peer = leadership?.peers[index].peer else { return }
         effects.note(.needsProvision(peer, lastCommon: common, firstKept: log.base.lsn.next))
     }
 
     /// After a purge, marks the peers that need purged entries as needing a database copy.
-    mutating func noticePeersLeftBehind(_ effects: inout RaftEffects) {
+    mutating func markPeersBehindPurge(_ effects: inout RaftEffects) {
         for (index, peer) in peers.enumerated()
         where peer.state != .needsProvision && peer.next.previous < log.base.lsn {
-            leaveBehind(index, common: peer.match, &effects)
+            markNeedsProvision(index, common: peer.match, &effects)
         }
     }
 
@@ -298,7 +298,7 @@ extension Raft {
         self.leadership?.commitPushPending = false
         self.leadership?.commitPushedAt = now
         for (index, peer) in leadership.peers.enumerated()
-        where peer.state == .replicate && peer.commitTold < committed {
+        where peer.state == .replicate && peer.commitSent < committed {
             self.leadership?.peers[index].owesCommit = true
             effects.pump.append(peer.peer)
         }
@@ -309,29 +309,4 @@ extension Raft {
         guard let leadership, leadership.commitPushPending else { return nil }
         return leadership.commitPushedAt.advanced(byNanoseconds: timing.commitPush)
     }
-}
-
-/// The volatile state that a node has only while it is the Raft leader.
-struct Leadership: Sendable {
-    struct Transfer: Sendable {
-        let target: NodeNumber
-        let deadline: Instant
-    }
-
-    /// The progress of all other members, sorted by node number.
-    var peers: [PeerProgress]
-    /// The LSN of the first entry in this leader's term.
-    let noOp: LSN
-    /// No commit is acknowledged before this time, because the previous leader's lease may still be valid.
-    var confirmsFrom = Instant.zero
-    /// No commit is acknowledged from this time on, because a standby site may take over.
-    var siteLeaseUntil = Instant.zero
-    let since: Instant
-    var heartbeatDue: Instant
-    /// When the commit index was last sent to idle followers.
-    var commitPushedAt = Instant.zero
-    var commitPushPending = false
-    var transfer: Transfer?
-    /// A reusable buffer for sorting match indexes, so that computing the commit index does not allocate.
-    var scratch: [UInt64] = []
 }

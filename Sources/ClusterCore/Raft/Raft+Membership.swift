@@ -30,7 +30,7 @@ extension Raft {
                 old.first { $0.peer == member.number }
                 ?? PeerProgress(peer: member.number, votes: false, next: log.last, now: now)
             peer.votes = member.role.votes
-            if member.role.votes { peer.standby = StandbyProgress() }
+            if member.role.votes { peer.standby = ForwardingProgress() }
             return peer
         }
         leadership?.peers = peers
@@ -52,7 +52,7 @@ extension Raft {
     ) {
         precondition(
             membership.voters.map(\.number) == [node] && membership[node]?.role.mayLead == true,
-            "only a node that is the sole voter can be the cluster by itself")
+            "a forced membership must have this node as its only voter")
         if role != .follower { becomeFollower(reason: .forcedMembership, now, &effects) }
         setHardState(HardState(term: term.nextEra, votedFor: node), &effects)
         leadAlone(membership, bytes: bytes, reason: .forcedMembership, now, &effects)
@@ -61,7 +61,7 @@ extension Raft {
     mutating func leadAlone(
         _ membership: Membership, bytes: Int, reason: RoleChangeReason, _ now: Instant, _ effects: inout RaftEffects
     ) {
-        follower.standby = StandbyState()
+        follower.standby = ForwardingState()
         let batch = appendOwn(count: 1, bytes: bytes, membership: membership)
         enter(membership, at: batch.first, &effects)
         lead(firstEntry: batch, reason: reason, now, &effects)
@@ -93,5 +93,48 @@ extension Raft {
             effects.note(.membershipChanged(record.membership, at: record.position.lsn))
         }
         follower.newTerm(matched: committed)
+    }
+}
+
+/// A membership and the position of its log entry.
+public struct MembershipRecord: Sendable, Hashable, Codable {
+    /// The membership entry's LSN and term. The term distinguishes a truncated entry from its replacement.
+    public var position: LogPosition
+    public var membership: Membership
+
+    public init(position: LogPosition, membership: Membership) {
+        self.position = position
+        self.membership = membership
+    }
+}
+
+/// The latest membership, which is in force whether committed or not, and those it falls back to when the log is truncated
+/// (thesis, section 4.1). Trimmed to the last committed one and what follows.
+struct MembershipHistory: Sendable {
+    private(set) var records: [MembershipRecord]
+
+    init(_ records: [MembershipRecord]) {
+        self.records = records.sorted { $0.position.lsn < $1.position.lsn }
+    }
+
+    var current: Membership { records.last?.membership ?? Membership() }
+    /// The LSN of the current membership's entry.
+    var lsn: LSN { records.last?.position.lsn ?? .zero }
+    /// The membership that is restored if the current one is truncated.
+    var previous: Membership? { records.dropLast().last?.membership }
+
+    mutating func append(_ record: MembershipRecord) { records.append(record) }
+
+    /// Drops the memberships after `lsn` and returns whether the current one changed.
+    mutating func truncate(after lsn: LSN) -> Bool {
+        let count = records.count
+        records.removeAll { $0.position.lsn > lsn }
+        return records.count != count
+    }
+
+    /// Drops the memberships older than the last committed one, which no truncation can restore.
+    mutating func commit(through lsn: LSN) {
+        guard let latest = records.lastIndex(where: { $0.position.lsn <= lsn }), latest > 0 else { return }
+        records.removeFirst(latest)
     }
 }

@@ -39,7 +39,7 @@ extension Raft {
     // MARK: The leader
 
     /// Chooses the member that forwards the log at each standby site, and announces it. Runs with each heartbeat.
-    mutating func nameFeeders(_ now: Instant, _ effects: inout RaftEffects) {
+    mutating func assignFeeders(_ now: Instant, _ effects: inout RaftEffects) {
         let sites = membership.standbySites
         for (index, peer) in peers.enumerated() {
             var standby = peer.standby
@@ -51,7 +51,9 @@ extension Raft {
             {
                 standby.answeredAt = nil
             }
-            if !standby.isFeeder || peer.match >= committed || peer.match != standby.moved.to || !isHeard(peer, now) {
+            if !standby.isFeeder || peer.match >= committed || peer.match != standby.moved.to
+                || !isResponsive(peer, now)
+            {
                 standby.moved = (peer.match, now)
             }
             leadership?.peers[index].standby = standby
@@ -73,14 +75,14 @@ extension Raft {
     private func chooseFeeder(among site: [PeerProgress], _ now: Instant) -> NodeNumber? {
         let present = site.first(where: \.standby.isFeeder)?.peer
         let able = site.filter {
-            isHeard($0, now) && $0.state != .needsProvision
+            isResponsive($0, now) && $0.state != .needsProvision
                 && now.nanoseconds(since: $0.standby.moved.at) < timing.feederStall
         }
         if able.contains(where: { $0.peer == present }) { return present }
         return able.filter { $0.state == .replicate }.max { $0.match < $1.match }?.peer ?? present
     }
 
-    private func isHeard(_ peer: PeerProgress, _ now: Instant) -> Bool {
+    private func isResponsive(_ peer: PeerProgress, _ now: Instant) -> Bool {
         peer.standby.answeredAt.map { now.nanoseconds(since: $0) < timing.feederSilence } ?? false
     }
 
@@ -117,8 +119,8 @@ extension Raft {
 
     private mutating func fetch(from feeder: NodeNumber?, _ now: Instant, _ effects: inout RaftEffects) {
         // After a forced recovery, only the leader can find where the logs diverge.
-        let knowsItsPlace = follower.matched > .zero || log.lastTerm.era == term.era
-        let feeder = knowsItsPlace && divergedAt == nil ? feeder : nil
+        let knowsMatchPoint = follower.matched > .zero || log.lastTerm.era == term.era
+        let feeder = knowsMatchPoint && divergedAt == nil ? feeder : nil
         if follower.standby.feeder != feeder {
             (follower.standby.feeder, follower.standby.heardAt, follower.standby.hasGap) = (feeder, now, true)
         }
@@ -169,7 +171,7 @@ public struct StandbyMessage: Sendable, Hashable {
 }
 
 /// The leader's record of log forwarding for one member of a standby site.
-struct StandbyProgress: Sendable {
+struct ForwardingProgress: Sendable {
     /// The member's standby site; nil if it is not in one.
     var site: String?
     var answeredAt: Instant?
@@ -181,8 +183,8 @@ struct StandbyProgress: Sendable {
 }
 
 /// A standby member's state for forwarding the log within its site. Reset in each term.
-struct StandbyState: Sendable {
-    struct Neighbour: Sendable {
+struct ForwardingState: Sendable {
+    struct DownstreamPeer: Sendable {
         let peer: NodeNumber
         var sent: LSN
         let askedAt: Instant
@@ -191,7 +193,7 @@ struct StandbyState: Sendable {
     }
 
     /// The members to which this node forwards the log.
-    var neighbours: [Neighbour] = []
+    var neighbours: [DownstreamPeer] = []
     var feeder: NodeNumber?
     var heardAt = Instant.zero
     var isFed = false

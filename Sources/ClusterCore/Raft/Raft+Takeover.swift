@@ -26,8 +26,8 @@ extension Raft {
     mutating func renewSiteLease() {
         var until = Instant(nanoseconds: .max)
         if !blocksTakeover({ _ in false }) {
-            let sent = peers.compactMap(\.answeredBeat).sorted(by: >).first { time in
-                blocksTakeover { progress(of: $0)?.answeredBeat.map { $0 >= time } ?? false }
+            let sent = peers.compactMap(\.answeredHeartbeat).sorted(by: >).first { time in
+                blocksTakeover { progress(of: $0)?.answeredHeartbeat.map { $0 >= time } ?? false }
             }
             until = sent?.advanced(byNanoseconds: timing.electionMin) ?? .zero
         }
@@ -54,7 +54,7 @@ extension Raft {
 
     /// The members that vote on a site takeover; nil while this node is not eligible to take over.
     private func electorate(_ now: Instant) -> (arbiter: NodeNumber, hosts: [NodeNumber])? {
-        guard let arbiter = membership.arbiter, electsItself, divergedAt == nil, !hearsPrimarySite(now),
+        guard let arbiter = membership.arbiter, electsAutomatically, divergedAt == nil, !hasPrimarySiteContact(now),
             membershipRecords.allSatisfy({ $0.membership.arbiter == arbiter }),
             let complete = takeover.completeAsOf, now.duration(since: complete) < Self.takeoverLagMax,
             let site = membership[node]?.site, membership.standbySites.contains(site)
@@ -66,7 +66,7 @@ extension Raft {
 
     /// Whether the primary site seems alive. A campaigning voter counts, because it may have writes that no other site
     /// has.
-    private func hearsPrimarySite(_ now: Instant) -> Bool {
+    private func hasPrimarySiteContact(_ now: Instant) -> Bool {
         let heard = max(follower.lastLeader ?? .zero, takeover.candidateHeardAt)
         return role == .leader || now.nanoseconds(since: heard) < timing.siteSilence
     }
@@ -75,7 +75,7 @@ extension Raft {
         guard let (arbiter, hosts) = electorate(now) else { return takeover.ballot = nil }
         if let ballot = takeover.ballot, ballot.round == (ballot.isPreVote ? term.nextEra : term), now < ballot.endsAt {
             // A pre-vote waits briefly for every host of the site, in case one has a longer log.
-            let isComplete = !ballot.isPreVote || now >= ballot.askAgainAt || hosts.allSatisfy(ballot.granted.contains)
+            let isComplete = !ballot.isPreVote || now >= ballot.retryAt || hosts.allSatisfy(ballot.granted.contains)
             if isComplete, ballot.granted.contains(arbiter),
                 2 * hosts.count(where: ballot.granted.contains) > hosts.count
             {
@@ -86,11 +86,11 @@ extension Raft {
                 beginBallot(round: term, isPreVote: false, now)
             }
         } else {
-            guard now >= takeover.restsUntil else { return }
+            guard now >= takeover.backoffUntil else { return }
             beginBallot(round: term.nextEra, isPreVote: true, now)
         }
-        guard let ballot = takeover.ballot, now >= ballot.askAgainAt else { return }
-        takeover.ballot?.askAgainAt = now.advanced(byNanoseconds: timing.heartbeat)
+        guard let ballot = takeover.ballot, now >= ballot.retryAt else { return }
+        takeover.ballot?.retryAt = now.advanced(byNanoseconds: timing.heartbeat)
         let request = VoteRequest(
             round: ballot.round, isPreVote: ballot.isPreVote, last: log.end, overridesLeader: false)
         for voter in hosts + [arbiter] where !ballot.granted.contains(voter) {
@@ -99,8 +99,8 @@ extension Raft {
     }
 
     private mutating func beginBallot(round: Term, isPreVote: Bool, _ now: Instant) {
-        takeover.ballot = Takeover.Ballot(
-            round: round, isPreVote: isPreVote, granted: [node], askAgainAt: now,
+        takeover.ballot = SiteTakeoverState.Ballot(
+            round: round, isPreVote: isPreVote, granted: [node], retryAt: now,
             endsAt: now.advanced(byNanoseconds: timing.electionMin + random.below(timing.electionMin)))
     }
 
@@ -118,11 +118,11 @@ extension Raft {
 
     private mutating func yieldTakeover(_ now: Instant) {
         takeover.ballot = nil
-        takeover.restsUntil = now.advanced(byNanoseconds: timing.electionMin)
+        takeover.backoffUntil = now.advanced(byNanoseconds: timing.electionMin)
     }
 
     private mutating func takeOver(_ now: Instant, _ effects: inout RaftEffects) {
-        takeover = Takeover()
+        takeover = SiteTakeoverState()
         let membership = membership.recovered(by: node, site: membership[node]?.site)
         leadAlone(membership, bytes: 0, reason: .siteLost, now, &effects)
     }
@@ -146,7 +146,7 @@ extension Raft {
     }
 
     private func takeoverRefusal(_ request: VoteRequest, from peer: NodeNumber, _ now: Instant) -> VoteRefusal? {
-        guard membership.arbiter != nil, !hearsPrimarySite(now) else { return .leaderIsAlive }
+        guard membership.arbiter != nil, !hasPrimarySiteContact(now) else { return .leaderIsAlive }
         if request.round < term || (request.isPreVote && request.round == term) { return .termIsOver }
         if request.round == term, let votedFor, votedFor != peer { return .votedForAnother }
         // The arbiter compares only eras, because its log may well be ahead of an asynchronous standby site.
@@ -158,12 +158,12 @@ extension Raft {
 }
 
 /// A node's state for automatic failover to a standby site.
-struct Takeover: Sendable {
+struct SiteTakeoverState: Sendable {
     struct Ballot: Sendable {
         let round: Term
         let isPreVote: Bool
         var granted: Set<NodeNumber>
-        var askAgainAt: Instant
+        var retryAt: Instant
         let endsAt: Instant
     }
 
@@ -174,5 +174,5 @@ struct Takeover: Sendable {
     var goal: (lsn: LSN, at: Instant)?
     var candidateHeardAt = Instant.zero
     var ballot: Ballot?
-    var restsUntil = Instant.zero
+    var backoffUntil = Instant.zero
 }

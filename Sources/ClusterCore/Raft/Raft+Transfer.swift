@@ -7,11 +7,11 @@ extension Raft {
         switch transferTarget(wanted, now) {
         case .failure(let obstacle): effects.note(.transferAborted(to: wanted, obstacle))
         case .success(let target):
-            leadership?.transfer = Leadership.Transfer(
+            leadership?.transfer = RaftLeaderState.LeadershipTransfer(
                 target: target, deadline: now.advanced(byNanoseconds: timing.electionMax))
             effects.note(.transferStarted(to: target))
             effects.pump.append(target)
-            askTransferTarget(&effects)
+            sendTimeoutNow(&effects)
         }
     }
 
@@ -39,7 +39,7 @@ extension Raft {
     }
 
     /// Sends TimeoutNow once the transfer target has the whole log on disk. Repeated with every heartbeat.
-    mutating func askTransferTarget(_ effects: inout RaftEffects) {
+    mutating func sendTimeoutNow(_ effects: inout RaftEffects) {
         guard let target = transferTarget, progress(of: target)?.match == log.last else { return }
         effects.send(.timeoutNow(TimeoutNow(term: term)), to: target)
     }

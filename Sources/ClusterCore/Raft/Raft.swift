@@ -12,7 +12,7 @@
 public struct Raft: Sendable {
     public let node: NodeNumber
     let timing: RaftTiming
-    let electsItself: Bool
+    let electsAutomatically: Bool
     var random: SplitMix64
 
     public internal(set) var hardState: HardState
@@ -32,8 +32,8 @@ public struct Raft: Sendable {
     var electionDeadline: Instant
     var follower: FollowerState
     var election: Election?
-    var leadership: Leadership?
-    var takeover = Takeover()
+    var leadership: RaftLeaderState?
+    var takeover = SiteTakeoverState()
 
     /// Restores a node from its persistent state.
     /// - Parameter hardState: The stored term and vote. The log's last term overrides it if higher, as after
@@ -49,7 +49,7 @@ public struct Raft: Sendable {
     ) {
         node = configuration.node
         timing = RaftTiming(configuration)
-        electsItself = !configuration.disableAutoElection
+        electsAutomatically = !configuration.disableAutoElection
         random = SplitMix64(seed: configuration.seed)
         self.hardState = log.lastTerm > hardState.term ? HardState(term: log.lastTerm) : hardState
         self.log = log
@@ -95,7 +95,7 @@ public struct Raft: Sendable {
     /// When the next ``RaftEvent/tick`` is due, unless another event comes first.
     public var nextDeadline: Instant {
         if let leadership { return leadership.heartbeatDue }
-        if let election { return min(election.askAgainAt, electionDeadline) }
+        if let election { return min(election.retryAt, electionDeadline) }
         return electionDeadline
     }
 
@@ -105,7 +105,7 @@ public struct Raft: Sendable {
         switch event {
         case .tick: tick(now, &effects)
         case .message(let peer, let message): receive(message, from: peer, now, &effects)
-        case .lineReset(let peer): resetLine(to: peer, &effects)
+        case .lineReset(let peer): probeAfterReconnect(to: peer, &effects)
         case .processEnded(let peer): processEnded(of: peer, now, &effects)
         case .durable(let position): advanceDurable(to: position, now, &effects)
         case .trimmed(let lsn): trim(through: lsn, &effects)
@@ -159,7 +159,7 @@ public struct Raft: Sendable {
     private mutating func trim(through lsn: LSN, _ effects: inout RaftEffects) {
         precondition(lsn <= committed, "cannot trim through \(lsn): committed is \(committed)")
         log.trim(through: lsn)
-        noticePeersLeftBehind(&effects)
+        markPeersBehindPurge(&effects)
     }
 
     private mutating func setMayLead(_ allowed: Bool, _ now: Instant, _ effects: inout RaftEffects) {
@@ -185,5 +185,18 @@ public struct Raft: Sendable {
         let patience = canServe ? timing.electionMin : timing.electionMin + timing.electionMax
         let range = timing.electionMax - timing.electionMin
         electionDeadline = now.advanced(byNanoseconds: patience + random.below(isRetry ? range : range / 2 + 1))
+    }
+}
+
+/// The term and vote that a node must persist (Raft, figure 2: "persistent state on all servers").
+public struct HardState: Sendable, Hashable, Codable {
+    /// The latest term this node has seen.
+    public var term: Term
+    /// The candidate that got this node's vote in ``term``.
+    public var votedFor: NodeNumber?
+
+    public init(term: Term = .zero, votedFor: NodeNumber? = nil) {
+        self.term = term
+        self.votedFor = votedFor
     }
 }

@@ -40,7 +40,7 @@ struct RaftTiming: Sendable {
     /// clock drift.
     let leaseWait: UInt64
     /// The maximum random delay before a follower campaigns after its leader's process exits.
-    let goneSpread: UInt64 = 40_000_000
+    let leaderExitJitter: UInt64 = 40_000_000
     /// How long a standby site's feeder may be silent, or make no progress, before it is replaced.
     var feederSilence: UInt64 { 2 * lease }
     var feederStall: UInt64 { 20 * lease }

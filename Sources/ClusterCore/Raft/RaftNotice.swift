@@ -64,7 +64,7 @@ public enum TransferObstacle: Error, Hashable {
     case notEligible(NodeNumber)
     /// No other eligible member has answered recently.
     case noCandidate
-    /// The target's database could not serve.
+    /// The transfer target's database cannot serve as primary.
     case mayNotLead(NodeNumber)
     case alreadyTransferring(to: NodeNumber)
     /// The target did not take over within an election timeout.
@@ -111,4 +111,21 @@ public enum RaftNotice: Sendable, Hashable {
     case diverged(at: LSN, leader: NodeNumber)
     /// An invalid message from a peer was ignored.
     case malformed(from: NodeNumber, String)
+}
+
+/// Why Raft rejected a proposal.
+public enum ProposeError: Error, Hashable {
+    /// This node is not the leader. `hint` is the leader, if known.
+    case notLeader(hint: NodeNumber?)
+    /// This node is a witness, which leads only to replicate its log and transfer leadership.
+    case caretaker
+    case transferInProgress(to: NodeNumber)
+    /// A membership change waits for the term's no-op to be committed (Ongaro's correction of 2015 to single-server changes).
+    case termNotEstablished
+    /// A membership change waits until the one before is committed.
+    case membershipChangePending(LSN)
+    /// The membership change adds or removes more than one voter.
+    case notOneStep
+    /// The new membership has no member that may lead.
+    case noVoter
 }

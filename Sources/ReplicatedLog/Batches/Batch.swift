@@ -1,4 +1,5 @@
 import ClusterCore
+import Foundation
 import NIOCore
 
 /// Consecutive entries of one term, encoded: the unit on disk and on the wire.
@@ -30,7 +31,7 @@ public struct Batch: Hashable, Sendable {
     /// batch is rejected, because members exchange only unencrypted batches.
     /// - Parameter bytesMax: The size limit for header and payload together.
     public init(parsing buffer: inout ByteBuffer, bytesMax: Int) throws(WALError) {
-        do throws(BatchFault) {
+        do throws(BatchDecodingError) {
             try self.init(peeking: buffer, at: buffer.readerIndex, bytesMax: bytesMax)
             if let keyID { throw .unknownKey(keyID) }
         } catch {
@@ -39,7 +40,7 @@ public struct Batch: Hashable, Sendable {
         buffer.moveReaderIndex(forwardBy: bytes.readableBytes)
     }
 
-    init(peeking buffer: ByteBuffer, at start: Int, bytesMax: Int = .max) throws(BatchFault) {
+    init(peeking buffer: ByteBuffer, at start: Int, bytesMax: Int = .max) throws(BatchDecodingError) {
         let header = try BatchHeader(peeking: buffer, at: start)
         let size = header.batchBytes
         guard size <= bytesMax else { throw .tooLarge(bytes: size, limit: bytesMax) }
@@ -57,7 +58,7 @@ public struct Batch: Hashable, Sendable {
 extension Batch {
     /// Decodes the batch's entries, decompressing if necessary. Their bodies are slices of one buffer.
     public func entries() throws(WALError) -> [Entry] {
-        do throws(BatchFault) {
+        do throws(BatchDecodingError) {
             var payload = try rawPayload()
             return try EntryCoding.read(from: &payload, header: header)
         } catch {
@@ -65,7 +66,7 @@ extension Batch {
         }
     }
 
-    func rawPayload() throws(BatchFault) -> ByteBuffer {
+    func rawPayload() throws(BatchDecodingError) -> ByteBuffer {
         var payload = bytes
         payload.moveReaderIndex(forwardBy: header.headerBytes)
         switch header.codec {
@@ -111,5 +112,29 @@ extension BatchHeader {
             lsn = lsn + range.count
         }
         return nil
+    }
+}
+
+extension Entry {
+    public init(membership: Membership) throws(WALError) {
+        do { self = .membership(ByteBuffer(bytes: try JSONEncoder().encode(membership))) } catch {
+            throw .invalidEntries("a membership that cannot be written: \(error)")
+        }
+    }
+}
+
+extension Batch {
+    /// Decodes the membership in this batch; nil for other kinds of batch.
+    func membership() throws(WALError) -> Membership? {
+        guard kind == .membership, let entry = try entries().first else { return nil }
+        do { return try JSONDecoder().decode(Membership.self, from: Data(entry.body.readableBytesView)) } catch {
+            throw .invalidBatch(.payload("a membership that cannot be read: \(error)"))
+        }
+    }
+
+    /// The summary of this batch that Raft works with, without the payload.
+    func descriptor() throws(WALError) -> BatchDescriptor {
+        BatchDescriptor(
+            first: first, count: count, term: term, bytes: bytes.readableBytes, membership: try membership())
     }
 }

@@ -1,4 +1,3 @@
-import ClusterCore
 import NIOCore
 
 /// Splits the entry bodies of a ``BatchGroup`` into streams of similar data, such as columns, which compress better.
@@ -41,8 +40,8 @@ public enum BatchGroup {
         var splitting = splitting
         var skeleton = ByteBuffer()
         skeleton.writeMultipleIntegers(magic, UInt32(batches.count), UInt32(0), endianness: .little)
-        do throws(BatchFault) {
-            for batch in batches { try EntryForms.write(batch, to: &skeleton) { splitting.split($0, to: &$1) } }
+        do throws(BatchDecodingError) {
+            for batch in batches { try BatchLinkCoding.write(batch, to: &skeleton) { splitting.split($0, to: &$1) } }
         } catch { throw .invalidBatch(error) }
         skeleton.setInteger(UInt32(skeleton.writerIndex - prefixBytes), at: 8, endianness: .little)
         return [skeleton] + splitting.streams()
@@ -52,19 +51,19 @@ public enum BatchGroup {
     public static func read<Joining: BodyJoining>(
         _ bytes: ByteBuffer, bytesMax: Int = bytesMax, _: Joining.Type
     ) throws(WALError) -> [Batch] {
-        do throws(BatchFault) {
+        do throws(BatchDecodingError) {
             var input = bytes
             guard
                 let (mark, count, length) = input.readMultipleIntegers(
                     endianness: .little, as: (UInt32, UInt32, UInt32).self), mark == magic
             else { throw .badMagic(0) }
             guard var skeleton = input.readSlice(length: Int(length)), var joining = Joining(input) else {
-                throw .payload("the streams of a group make no sense")
+                throw .payload("the streams of a batch group are malformed")
             }
             var batches: [Batch] = []
             var left = bytesMax
             for _ in 0..<count {
-                let batch = try EntryForms.read(&skeleton, bytesMax: left) { joining.join($0, from: &$1, to: &$2) }
+                let batch = try BatchLinkCoding.read(&skeleton, bytesMax: left) { joining.join($0, from: &$1, to: &$2) }
                 left -= batch.header.batchBytes
                 batches.append(batch)
             }
@@ -73,4 +72,58 @@ public enum BatchGroup {
         } catch { throw .invalidBatch(error) }
     }
 
+}
+
+/// Shortens entry bodies for transfer by removing what the receiver can recompute. One instance handles the bodies of
+/// one batch, in order.
+public protocol BodyTrimming {
+    init()
+    /// Appends the trimmed form of `body` to `output`. Returns false and appends nothing if it cannot be trimmed.
+    mutating func trim(_ body: ByteBuffer, to output: inout ByteBuffer) -> Bool
+    /// Reads a trimmed body from `input` and appends the original `length` bytes to `output`. Returns false if the
+    /// input is malformed.
+    mutating func restore(_ length: Int, from input: inout ByteBuffer, to output: inout ByteBuffer) -> Bool
+}
+
+/// The wire format for one batch on a compressed link: uncompressed, and without what the receiver can recompute.
+///
+/// Layout: a magic number (u32, little-endian), then the batch in ``BatchLinkCoding``. The decoded batch is verified against
+/// the payload checksum in its header.
+public enum TrimmedBatch {
+    static let magic: UInt32 = 0x3154_5357  // "WST1"
+
+    /// Whether `bytes` starts with the magic number of a trimmed batch.
+    public static func isOne(_ bytes: ByteBuffer) -> Bool {
+        bytes.little(UInt32.self, at: bytes.readerIndex) == magic
+    }
+
+    public static func write<Trimming: BodyTrimming>(_ batch: Batch, _: Trimming.Type) throws(WALError) -> ByteBuffer {
+        do throws(BatchDecodingError) {
+            let header = batch.header
+            var bytes = ByteBuffer()
+            bytes.reserveCapacity(4 + header.headerBytes + header.rawBytes + header.count)
+            bytes.writeInteger(magic, endianness: .little)
+            var trimming = Trimming()
+            try BatchLinkCoding.write(batch, to: &bytes) { trimming.trim($0, to: &$1) }
+            return bytes
+        } catch { throw .invalidBatch(error) }
+    }
+
+    /// Decodes a trimmed batch into an uncompressed batch of at most `bytesMax` bytes.
+    public static func read<Trimming: BodyTrimming>(
+        _ bytes: ByteBuffer, bytesMax: Int, _: Trimming.Type
+    ) throws(WALError) -> Batch {
+        do throws(BatchDecodingError) {
+            var input = bytes
+            guard input.readInteger(endianness: .little, as: UInt32.self) == magic else { throw .badMagic(0) }
+            var trimming = Trimming()
+            // Restoring adds about a quarter, so a header that claims far more is not trusted with an allocation.
+            let reserved = 2 * input.readableBytes
+            let batch = try BatchLinkCoding.read(&input, bytesMax: bytesMax, reserveBytesMax: reserved) {
+                trimming.restore($0, from: &$1, to: &$2)
+            }
+            guard input.readableBytes == 0 else { throw .payload("bytes after a batch's last entry") }
+            return batch
+        } catch { throw .invalidBatch(error) }
+    }
 }

@@ -83,14 +83,14 @@ extension BatchHeader {
     ///
     /// The first twelve bytes (magic, version, header length) and the checksum in the header's last four are the
     /// same in every version, so that a newer format is told apart from damage.
-    init(peeking buffer: ByteBuffer, at start: Int) throws(BatchFault) {
+    init(peeking buffer: ByteBuffer, at start: Int) throws(BatchDecodingError) {
         let available = buffer.writerIndex - start
         guard let magic = buffer.little(UInt32.self, at: start), available >= Self.prefixBytes,
             let headerBytes = buffer.little(UInt32.self, at: start + 8).map(Int.init)
         else { throw .incomplete(needed: Self.prefixBytes, available: available) }
         guard magic == Self.magic else { throw magic == 0 ? .unwritten : .badMagic(magic) }
         guard (Self.headerBytesMin...Self.headerBytesMax).contains(headerBytes) else {
-            throw .nonsense("a header of \(headerBytes) bytes")
+            throw .invalidHeader("a header of \(headerBytes) bytes")
         }
         guard available >= headerBytes else { throw .incomplete(needed: headerBytes, available: available) }
         let covered = headerBytes - Self.checksumBytes
@@ -114,7 +114,7 @@ extension BatchHeader {
 
     private init(
         fieldsOf buffer: ByteBuffer, at start: Int, headerBytes: Int, isTimed: Bool
-    ) throws(BatchFault) {
+    ) throws(BatchDecodingError) {
         guard let kind = buffer.getInteger(at: start + 5, as: UInt8.self).flatMap(BatchKind.init),
             let codec = buffer.getInteger(at: start + 6, as: UInt8.self).flatMap(Codec.init),
             let count = buffer.little(UInt32.self, at: start + 12),
@@ -124,9 +124,9 @@ extension BatchHeader {
             let storedBytes = buffer.little(UInt32.self, at: start + 36),
             let payloadChecksum = buffer.little(UInt32.self, at: start + 40),
             let rangeCount = buffer.little(UInt32.self, at: start + 44).map(Int.init)
-        else { throw .nonsense("an unknown kind or codec") }
+        else { throw .invalidHeader("an unknown kind or codec") }
         guard headerBytes == Self.headerBytes(ranges: rangeCount, isTimed: isTimed) else {
-            throw .nonsense("\(rangeCount) GTID ranges in a header of \(headerBytes) bytes")
+            throw .invalidHeader("\(rangeCount) GTID ranges in a header of \(headerBytes) bytes")
         }
         var ranges: [GTIDRange] = []
         ranges.reserveCapacity(rangeCount)
@@ -146,42 +146,49 @@ extension BatchHeader {
         appendedMs = isTimed ? buffer.little(UInt64.self, at: start + Self.untimedBytes) : nil
     }
 
-    private static func range(in buffer: ByteBuffer, at index: Int) throws(BatchFault) -> GTIDRange {
+    private static func range(in buffer: ByteBuffer, at index: Int) throws(BatchDecodingError) -> GTIDRange {
         guard let domain = buffer.little(UInt32.self, at: index),
             let server = buffer.little(UInt32.self, at: index + 4),
             let first = buffer.little(UInt64.self, at: index + 8),
             let last = buffer.little(UInt64.self, at: index + 16),
             first <= last
-        else { throw .nonsense("a GTID range that ends before it begins") }
+        else { throw .invalidHeader("a GTID range that ends before it begins") }
         return GTIDRange(domain: domain, server: server, first: first, last: last)
     }
 
     /// Throws if the header's fields are out of range or inconsistent.
-    private func validate() throws(BatchFault) {
-        guard count >= 1, count <= Batch.entriesMax else { throw .nonsense("\(count) entries") }
-        guard first > .zero, first <= .limit else { throw .nonsense("LSN \(first)") }
-        guard term <= .limit else { throw .nonsense("term \(term)") }
+    private func validate() throws(BatchDecodingError) {
+        guard count >= 1, count <= Batch.entriesMax else { throw .invalidHeader("\(count) entries") }
+        guard first > .zero, first <= .limit else { throw .invalidHeader("LSN \(first)") }
+        guard term <= .limit else { throw .invalidHeader("term \(term)") }
         guard rawBytes <= Batch.rawBytesMax else { throw .tooLarge(bytes: rawBytes, limit: Batch.rawBytesMax) }
         let codedBytes = storedBytes - (encryption?.addedBytes ?? 0)
         switch codec {
-        case .none: guard codedBytes == rawBytes else { throw .nonsense("uncompressed, but of two sizes") }
+        case .none:
+            guard codedBytes == rawBytes else {
+                throw .invalidHeader("an uncompressed payload whose raw and stored sizes differ")
+            }
         case .lz4:
-            guard codedBytes >= 0, codedBytes < rawBytes else { throw .nonsense("compressed to more than it was") }
+            guard codedBytes >= 0, codedBytes < rawBytes else {
+                throw .invalidHeader("a compressed payload that is not smaller than the original")
+            }
         }
         switch kind {
         case .noOp, .membership:
-            guard count == 1, gtidRanges.isEmpty else { throw .nonsense("a \(kind) with GTIDs or company") }
+            guard count == 1, gtidRanges.isEmpty else {
+                throw .invalidHeader("a \(kind) batch with GTIDs or several entries")
+            }
         case .fragmentFirst, .fragmentMiddle, .fragmentLast:
             guard count == 1, gtidRanges.count == 1, gtidRanges[0].count == 1 else {
-                throw .nonsense("a fragment without its one GTID")
+                throw .invalidHeader("a fragment without its one GTID")
             }
         case .transactions:
             var transactions = 0
             for range in gtidRanges {
-                guard range.count <= Batch.entriesMax else { throw .nonsense("a GTID range of \(range.count)") }
+                guard range.count <= Batch.entriesMax else { throw .invalidHeader("a GTID range of \(range.count)") }
                 transactions += range.count
             }
-            guard transactions == count else { throw .nonsense("\(count) entries with \(transactions) GTIDs") }
+            guard transactions == count else { throw .invalidHeader("\(count) entries with \(transactions) GTIDs") }
         }
     }
 }
@@ -203,5 +210,47 @@ extension ByteBuffer {
         return withVeryUnsafeBytes { bytes in
             wolfscale_crc32c(0, bytes.baseAddress.map { $0 + index }, length)
         }
+    }
+}
+
+/// Consecutive transactions of one domain and server, as they follow each other in a batch.
+public struct GTIDRange: Hashable, Sendable {
+    public let domain: UInt32
+    public let server: UInt32
+    public private(set) var first: UInt64
+    public private(set) var last: UInt64
+
+    /// - Precondition: `first <= last`.
+    public init(domain: UInt32, server: UInt32, first: UInt64, last: UInt64) {
+        precondition(first <= last, "a GTID range from \(first) to \(last)")
+        self.domain = domain
+        self.server = server
+        self.first = first
+        self.last = last
+    }
+
+    public init(_ gtid: GTID) {
+        self.init(domain: gtid.domain, server: gtid.server, first: gtid.sequence, last: gtid.sequence)
+    }
+
+    /// The number of transactions in the range; saturates at `Int.max`.
+    public var count: Int {
+        let distance = last - first
+        return distance < UInt64(Int.max) ? Int(distance) + 1 : Int.max
+    }
+    public var firstGTID: GTID { GTID(domain: domain, server: server, sequence: first) }
+    public var lastGTID: GTID { GTID(domain: domain, server: server, sequence: last) }
+
+    public func contains(_ gtid: GTID) -> Bool {
+        gtid.domain == domain && gtid.server == server && (first...last).contains(gtid.sequence)
+    }
+
+    /// Extends the range if `gtid` directly follows its last GTID, and returns whether it did.
+    mutating func extend(by gtid: GTID) -> Bool {
+        guard gtid.domain == domain, gtid.server == server, last != .max, gtid.sequence == last + 1 else {
+            return false
+        }
+        last = gtid.sequence
+        return true
     }
 }

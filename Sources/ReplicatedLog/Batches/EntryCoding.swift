@@ -55,11 +55,11 @@ enum EntryCoding {
         }
     }
 
-    static func read(from buffer: inout ByteBuffer, header: BatchHeader) throws(BatchFault) -> [Entry] {
+    static func read(from buffer: inout ByteBuffer, header: BatchHeader) throws(BatchDecodingError) -> [Entry] {
         var entries: [Entry] = []
         entries.reserveCapacity(header.count)
         var file: String?
-        var gtids = GTIDSequence(header.gtidRanges)
+        var gtids = GTIDRangeIterator(header.gtidRanges)
         for _ in 0..<header.count {
             let prefix = try EntryPrefix(from: &buffer)
             let source = try source(of: prefix, file: &file)
@@ -76,7 +76,9 @@ enum EntryCoding {
     }
 
     /// The binlog position in an entry's prefix. `file` carries the binlog file name from one entry to the next.
-    private static func source(of prefix: EntryPrefix, file: inout String?) throws(BatchFault) -> SourcePosition? {
+    private static func source(of prefix: EntryPrefix, file: inout String?) throws(BatchDecodingError)
+        -> SourcePosition?
+    {
         let flags = prefix.flags
         guard flags & ~(hasSource | sameFile) == 0, flags != sameFile else { throw .payload("flags \(flags)") }
         guard let offset = prefix.offset else { return nil }
@@ -94,7 +96,7 @@ struct EntryPrefix {
     var file: ByteBuffer?
     var bodyBytes: Int
 
-    init(from buffer: inout ByteBuffer) throws(BatchFault) {
+    init(from buffer: inout ByteBuffer) throws(BatchDecodingError) {
         guard let flags = buffer.readInteger(as: UInt8.self) else { throw .payload("an entry is missing") }
         self.flags = flags
         if flags & EntryCoding.hasSource != 0 {
@@ -125,7 +127,7 @@ struct EntryPrefix {
 }
 
 /// Iterates over the individual GTIDs in a batch header's ranges.
-private struct GTIDSequence {
+private struct GTIDRangeIterator {
     private let ranges: [GTIDRange]
     private var range = 0
     private var taken: UInt64 = 0

@@ -26,7 +26,7 @@ public final class LogCipher: Sendable {
     func knows(_ id: KeyID) -> Bool { state.withLock { $0.known[id] != nil } }
 
     /// Decrypts a stored batch.
-    func open(_ batch: Batch) throws(BatchFault) -> Batch {
+    func open(_ batch: Batch) throws(BatchDecodingError) -> Batch {
         guard let id = batch.keyID, let encryption = batch.header.encryption else { return batch }
         guard let master = state.withLock({ $0.known[id] }) else { throw .unknownKey(id) }
         let plain = batch.withPayload { payload in

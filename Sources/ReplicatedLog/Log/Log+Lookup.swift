@@ -7,7 +7,7 @@ extension Log {
     ///
     /// Throws ``WALError/positionPurged(position:purged:)`` if the needed entries were purged.
     public func start(for position: GTIDPosition) throws(WALError) -> LSN {
-        try stable { () throws(WALError) in
+        try withConsistentLayout { () throws(WALError) in
             let (view, base, purged, end) = try monitor.withLock { state throws(WALError) in
                 let purged = state.baseHistory.frontier
                 guard purged.isCovered(by: position) else {
@@ -36,8 +36,8 @@ extension Log {
 
     /// The LSN of the transaction `gtid`, or of its last fragment; nil if it is absent, incomplete or purged.
     public func locate(_ gtid: GTID) throws(WALError) -> LSN? {
-        try stable { () throws(WALError) in
-            let view: LogScan.View? = monitor.withLock { state in
+        try withConsistentLayout { () throws(WALError) in
+            let view: LogScanner.SegmentSnapshot? = monitor.withLock { state in
                 if state.baseHistory.frontier.reaches(gtid) || !state.appended.frontier.reaches(gtid) { return nil }
                 let index = partitionPoint(state.segments.count) {
                     !state.segments[$0].header.history.frontier.reaches(gtid)
@@ -59,8 +59,8 @@ extension Log {
         try history(through: lsn).open.map { min($0.first.previous, lsn) } ?? lsn
     }
 
-    private func history(through lsn: LSN) throws(WALError) -> History {
-        try stable { () throws(WALError) in
+    private func history(through lsn: LSN) throws(WALError) -> GTIDHistory {
+        try withConsistentLayout { () throws(WALError) in
             try monitor.withLock { state throws(WALError) in try state.checkInRange(lsn) }
             return try scan.history(through: lsn)
         }
@@ -71,23 +71,23 @@ extension Log {
 }
 
 extension LogState {
-    func view(of index: Int) -> LogScan.View {
-        LogScan.View(
+    func view(of index: Int) -> LogScanner.SegmentSnapshot {
+        LogScanner.SegmentSnapshot(
             segment: segments[index], layout: layout,
             tail: index == segments.count - 1 ? recent.headers(after: durable) : [])
     }
 }
 
-extension LogScan {
+extension LogScanner {
     /// The GTID and first LSN of the first transaction after `position`. The LSN is at most `base` if the transaction's
     /// first fragment was purged.
     fileprivate func firstUncovered(
-        by position: GTIDPosition, in view: View, base: LSN
+        by position: GTIDPosition, in view: SegmentSnapshot, base: LSN
     ) throws(WALError) -> (gtid: GTID, lsn: LSN)? {
         let index = view.segment.index
         let start = view.segment.lastStart { index.history(at: $0).frontier.isCovered(by: position) }
-        var underWay = start.history.open.flatMap { position.covers($0.gtid) ? nil : $0 }
-        if let run = underWay, run.first > base { return (run.gtid, run.first) }
+        var unfinished = start.history.open.flatMap { position.covers($0.gtid) ? nil : $0 }
+        if let run = unfinished, run.first > base { return (run.gtid, run.first) }
         let found: (gtid: GTID, lsn: LSN)? = try walk(view, from: start) { header, history in
             switch header.kind {
             case .noOp, .membership, .fragmentMiddle: break
@@ -96,19 +96,19 @@ extension LogScan {
                     return (gtid, lsn)
                 }
             case .fragmentLast:
-                if let run = underWay, history.continues(header) { return (run.gtid, run.first) }
+                if let run = unfinished, history.continues(header) { return (run.gtid, run.first) }
             }
-            if underWay != nil {
+            if unfinished != nil {
                 var next = history
                 next.apply(header)
-                if next.open != underWay { underWay = nil }
+                if next.open != unfinished { unfinished = nil }
             }
             return nil
         }
-        return found ?? underWay.map { ($0.gtid, $0.first) }
+        return found ?? unfinished.map { ($0.gtid, $0.first) }
     }
 
-    fileprivate func completion(of gtid: GTID, in view: View) throws(WALError) -> LSN? {
+    fileprivate func completion(of gtid: GTID, in view: SegmentSnapshot) throws(WALError) -> LSN? {
         let index = view.segment.index
         let start = view.segment.lastStart { !index.history(at: $0).frontier.reaches(gtid) }
         let found: LSN?? = try walk(view, from: start) { header, history in

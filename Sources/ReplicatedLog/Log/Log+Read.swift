@@ -1,5 +1,5 @@
 import ClusterCore
-import NIOCore
+import Synchronization
 
 extension Log {
     /// Returns cached batches, starting with the one that contains `from`. Never blocks on the disk.
@@ -18,17 +18,18 @@ extension Log {
     /// Returns at least one batch, and more up to `bytesMax` in total or the end of the segment. Empty at the end of
     /// the log.
     public func read(from: LSN, bytesMax: Int) throws(WALError) -> [Batch] {
-        try stable { () throws(WALError) in
-            enum Source {
+        try withConsistentLayout { () throws(WALError) in
+            enum ReadSource {
                 case memory([Batch])
-                case disk(LogScan.View)
+                case disk(LogScanner.SegmentSnapshot)
             }
-            let source: Source = try monitor.withLock { state throws(WALError) in
+            let source: ReadSource = try monitor.withLock { state throws(WALError) in
                 if from == state.last.next { return .memory([]) }
                 try state.checkReadable(from)
                 if let batches = state.recent.from(from, bytesMax: bytesMax) { return .memory(batches) }
                 return .disk(
-                    LogScan.View(segment: state.segments[state.segmentIndex(of: from)], layout: state.layout, tail: []))
+                    LogScanner.SegmentSnapshot(
+                        segment: state.segments[state.segmentIndex(of: from)], layout: state.layout, tail: []))
             }
             switch source {
             case .memory(let batches): return batches
@@ -37,7 +38,9 @@ extension Log {
         }
     }
 
-    private func readFromDisk(_ from: LSN, _ view: LogScan.View, bytesMax: Int) throws(WALError) -> [Batch] {
+    private func readFromDisk(_ from: LSN, _ view: LogScanner.SegmentSnapshot, bytesMax: Int) throws(WALError)
+        -> [Batch]
+    {
         let segment = view.segment
         let offset = hints.offset(of: from, in: segment, layout: view.layout) ?? segment.start(for: from).offset
         let window = min(max(bytesMax, Self.readWindowBytes.lowerBound), Self.readWindowBytes.upperBound)
@@ -77,8 +80,8 @@ extension Log {
     /// Reads up to `limit` batch headers from one segment, starting with the batch that contains `from`. Empty only at
     /// the end of the log. Payloads are neither read nor verified.
     public func headers(from: LSN, limit: Int) throws(WALError) -> [BatchHeader] {
-        try stable { () throws(WALError) in
-            let view: LogScan.View? = try monitor.withLock { state throws(WALError) in
+        try withConsistentLayout { () throws(WALError) in
+            let view: LogScanner.SegmentSnapshot? = try monitor.withLock { state throws(WALError) in
                 if from == state.last.next { return nil }
                 try state.checkReadable(from)
                 return state.view(of: state.segmentIndex(of: from))
@@ -95,7 +98,7 @@ extension Log {
     }
 
     /// Runs `body`, and retries if the log was truncated or purged meanwhile, so that the result is consistent.
-    func stable<Result>(_ body: () throws(WALError) -> Result) throws(WALError) -> Result {
+    func withConsistentLayout<Result>(_ body: () throws(WALError) -> Result) throws(WALError) -> Result {
         while true {
             let layout = monitor.withLock { $0.layout }
             do throws(WALError) {
@@ -109,5 +112,33 @@ extension Log {
 }
 
 extension Segment {
-    fileprivate var atEnd: ScanStart { ScanStart(lsn: last.next, offset: end, history: History()) }
+    fileprivate var atEnd: ScanStart { ScanStart(lsn: last.next, offset: end, history: GTIDHistory()) }
+}
+
+/// Remembers the file offsets at which sequential readers stopped, to spare them a scan from the last index point.
+final class ReadOffsetCache: Sendable {
+    private struct CachedOffset {
+        let lsn: LSN
+        let segment: LSN
+        let offset: UInt64
+        let layout: UInt64
+    }
+
+    private static let hintsMax = 16
+    private let hints = Mutex<[CachedOffset]>([])
+
+    func offset(of lsn: LSN, in segment: Segment, layout: UInt64) -> UInt64? {
+        hints.withLock { hints in
+            let index = hints.firstIndex { $0.lsn == lsn && $0.segment == segment.first && $0.layout == layout }
+            guard let index else { return nil }
+            return hints.remove(at: index).offset
+        }
+    }
+
+    func note(_ lsn: LSN, in segment: Segment, at offset: UInt64, layout: UInt64) {
+        hints.withLock { hints in
+            if hints.count >= Self.hintsMax { hints.removeFirst() }
+            hints.append(CachedOffset(lsn: lsn, segment: segment.first, offset: offset, layout: layout))
+        }
+    }
 }

@@ -16,7 +16,7 @@ extension Log {
     }
 
     /// How many segments and bytes a purge removed.
-    public struct Purged: Hashable, Sendable {
+    public struct PurgeResult: Hashable, Sendable {
         public var segments = 0
         public var bytes: UInt64 = 0
 
@@ -57,10 +57,10 @@ extension Log {
     ///
     /// After an error the segments count as removed. The next open finds their files again.
     /// - Parameter olderThan: Seconds since 1970.
-    public func purge(through: LSN, olderThan: UInt64) throws(WALError) -> Purged {
+    public func purge(through: LSN, olderThan: UInt64) throws(WALError) -> PurgeResult {
         let removed = monitor.withLock { $0.purge(through: through, olderThan: olderThan) }
         try store.remove(removed.map(\.first))
-        return Purged(segments: removed.count, bytes: removed.reduce(0) { $0 + $1.fileBytes })
+        return PurgeResult(segments: removed.count, bytes: removed.reduce(0) { $0 + $1.fileBytes })
     }
 }
 

@@ -1,6 +1,5 @@
 import ClusterCore
 import Logging
-import NIOCore
 import Synchronization
 
 /// Reports that log entries have been synced to disk, or that the log has failed permanently.
@@ -25,10 +24,12 @@ public struct DurableNotice: Sendable {
 /// Only one caller at a time, ``ReplicatedLog``, may append and truncate. The last batches may be lost without
 /// ``close()``.
 public final class Log: Sendable {
-    let monitor: Monitor<LogState>
+    public typealias Options = WALOptions
+
+    let monitor: ConditionMonitor<LogState>
     let store: SegmentStore
-    let scan: LogScan
-    let hints = ReadHints()
+    let scan: LogScanner
+    let hints = ReadOffsetCache()
     private let writer: LogWriter
     private let requests = Mutex<Void>(())
     private let thread: Mutex<JoinableThread?>
@@ -41,9 +42,9 @@ public final class Log: Sendable {
     /// - Parameter onDurable: Called on the writer thread after each sync. It must not truncate, reset or close the
     ///   log.
     package static func open(
-        directory: String, options: Options, committed: LSN, logger: Logger, disk: any Disk = PosixDisk(),
+        directory: String, options: WALOptions, committed: LSN, logger: Logger, disk: any Disk = PosixDisk(),
         writesItself: Bool = true, onDurable: @escaping @Sendable (DurableNotice) -> Void
-    ) throws(WALError) -> (log: Log, recovery: Recovery) {
+    ) throws(WALError) -> (log: Log, recovery: RecoveryReport) {
         let store = SegmentStore(disk: disk, directory: directory, options: options)
         let recovered = try LogRecovery(store: store, committed: committed, logger: logger).run()
         let state = LogState(segments: recovered.segments, history: recovered.history)
@@ -57,9 +58,9 @@ public final class Log: Sendable {
         state: LogState, store: SegmentStore, file: any DiskFile, logger: Logger, writesItself: Bool,
         onDurable: @escaping @Sendable (DurableNotice) -> Void
     ) throws(WALError) {
-        monitor = Monitor(state)
+        monitor = ConditionMonitor(state)
         self.store = store
-        scan = LogScan(monitor: monitor, store: store, files: OpenSegments(filesMax: store.options.openFilesMax))
+        scan = LogScanner(monitor: monitor, store: store, files: SegmentFileCache(filesMax: store.options.openFilesMax))
         writer = LogWriter(scan: scan, file: file, logger: logger, onDurable: onDurable)
         self.writesItself = writesItself
         guard writesItself else {
@@ -74,7 +75,7 @@ public final class Log: Sendable {
 
     /// Replaces the `onDurable` callback, which runs after each sync.
     public func notify(_ body: @escaping @Sendable (DurableNotice) -> Void) {
-        writer.receiver.withLock { $0.tell = body }
+        writer.receiver.withLock { $0.notify = body }
     }
 
     deinit {
@@ -150,10 +151,10 @@ public final class Log: Sendable {
         return monitor.withLock { max(now, $0.lastAppendedMs) }
     }
 
-    private func perform(_ request: LogWriter.Request) throws(WALError) {
+    private func perform(_ request: LogWriter.BlockingRequest) throws(WALError) {
         guard writesItself else {
             try monitor.withLock { state throws(WALError) in try state.checkRunning() }
-            return try writer.carryOut(request)
+            return try writer.execute(request)
         }
         let outcome = try requests.withLock { _ throws(WALError) -> Result<Void, WALError> in
             try monitor.withLock { state throws(WALError) in
@@ -178,5 +179,22 @@ public final class Log: Sendable {
             thread = nil
         }
         scan.files.closeAll()
+    }
+}
+
+/// The starting point of a log, like Raft's snapshot metadata: a copy of the database holds everything up to
+/// `position`, and the log holds what follows.
+public struct Baseline: Hashable, Sendable, Codable {
+    /// The last log entry that the database copy includes. It is committed.
+    public var position: LogPosition
+    /// The cluster membership as of `position`.
+    public var membership: MembershipRecord
+    /// The GTID state of the database copy.
+    public var state: GTIDState
+
+    public init(position: LogPosition, membership: MembershipRecord, state: GTIDState) {
+        self.position = position
+        self.membership = membership
+        self.state = state
     }
 }

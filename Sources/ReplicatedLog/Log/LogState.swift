@@ -10,14 +10,14 @@ struct LogState: Sendable {
 
     /// The last appended LSN, and the GTID history up to it.
     var last: LSN
-    var appended: History
+    var appended: GTIDHistory
     /// The leader's timestamp of the last appended batch, if known.
     var lastAppendedMs: UInt64
     /// The last LSN that the writer has taken from the queue.
     var taken: LSN
     /// The last synced LSN, and the GTID history up to it. `segments` describes only synced batches.
     var durable: LSN
-    var written: History
+    var written: GTIDHistory
     var recent = RecentBatches()
     /// Bytes appended but not yet synced.
     var queuedBytes = 0
@@ -28,14 +28,14 @@ struct LogState: Sendable {
     var layout: UInt64 = 0
 
     var statistics = Log.Statistics()
-    var request: LogWriter.Request?
+    var request: LogWriter.BlockingRequest?
     var outcome: Result<Void, WALError>?
     var failure: WALError?
     var isClosing = false
     /// Whether the writer thread or an inline writer is modifying the segment files.
     var isWriting = false
 
-    init(segments: [Segment], history: History) {
+    init(segments: [Segment], history: GTIDHistory) {
         precondition(!segments.isEmpty, "a log has at least one segment")
         self.segments = segments
         last = segments[segments.count - 1].last
@@ -50,7 +50,7 @@ struct LogState: Sendable {
     /// The LSN before the oldest retained entry.
     var base: LSN { segments[0].first.previous }
     var baseTerm: Term { segments[0].header.previousTerm }
-    var baseHistory: History { segments[0].header.history }
+    var baseHistory: GTIDHistory { segments[0].header.history }
     var lastTerm: Term { termRuns.last?.term ?? baseTerm }
     var hasUnwritten: Bool { taken < last }
     var mayWrite: Bool { hasUnwritten && failure == nil }
@@ -82,7 +82,7 @@ struct LogState: Sendable {
         if lsn > last { throw .beyondEnd(requested: lsn, last: last) }
     }
 
-    mutating func append(_ batch: Batch, options: Log.Options) throws(WALError) {
+    mutating func append(_ batch: Batch, options: WALOptions) throws(WALError) {
         try checkRunning()
         guard batch.first == last.next else { throw .notContiguous(expected: last.next, found: batch.first) }
         guard batch.term >= lastTerm else { throw .termWentBack(last: lastTerm, found: batch.term) }
@@ -95,7 +95,7 @@ struct LogState: Sendable {
         queuedBytes += batch.bytes.readableBytes
     }
 
-    func checkRoom(for batch: Batch, options: Log.Options) throws(WALError) {
+    func checkRoom(for batch: Batch, options: WALOptions) throws(WALError) {
         guard queuedBytes == 0 || queuedBytes + batch.bytes.readableBytes <= options.queueBytesMax else {
             throw .queueFull(queuedBytes: queuedBytes, limit: options.queueBytesMax)
         }
@@ -104,19 +104,19 @@ struct LogState: Sendable {
 
     /// Throws if `batch` would add more (domain, server) pairs than a segment header can hold.
     private func checkPairs(of batch: Batch) throws(WALError) {
-        guard appended.frontier.marks.count + batch.gtidRanges.count > GTIDFrontier.marksMax else { return }
+        guard appended.frontier.marks.count + batch.gtidRanges.count > GTIDHighWaterMarks.marksMax else { return }
         var history = appended
         history.apply(batch.header)
         let pairs = history.frontier.marks.count
-        guard pairs <= GTIDFrontier.marksMax else {
-            throw .tooLarge(what: "pairs of domain and server", actual: pairs, limit: GTIDFrontier.marksMax)
+        guard pairs <= GTIDHighWaterMarks.marksMax else {
+            throw .tooLarge(what: "pairs of domain and server", actual: pairs, limit: GTIDHighWaterMarks.marksMax)
         }
     }
 
     /// Records that `batches` have been synced to the active segment.
     ///
     /// - Parameter written: The bytes that they occupied in the write queue.
-    mutating func publish(_ batches: [Batch], queuedBytes written: Int, time: Duration, options: Log.Options) {
+    mutating func publish(_ batches: [Batch], queuedBytes written: Int, time: Duration, options: WALOptions) {
         for batch in batches {
             segments[segments.count - 1].take(
                 batch.header, history: &self.written, indexIntervalBytes: options.indexIntervalBytes)
@@ -127,5 +127,36 @@ struct LogState: Sendable {
         segments[segments.count - 1].fileBytes = max(segments[segments.count - 1].fileBytes, end)
         statistics.add(batches: batches.count, bytes: written, time: time)
         recent.evict(through: durable, bytesMax: options.cacheBytesMax)
+    }
+}
+
+extension Log {
+    /// Counters of the log's writes and syncs since it was opened.
+    public struct Statistics: Hashable, Sendable {
+        /// The number of group commits, each with one sync.
+        public internal(set) var groups: UInt64 = 0
+        public internal(set) var batches: UInt64 = 0
+        public internal(set) var bytes: UInt64 = 0
+        /// The total time spent writing and syncing.
+        public internal(set) var time: Duration = .zero
+        /// The duration of the slowest group commit.
+        public internal(set) var slowest: Duration = .zero
+
+        /// The upper bounds, in seconds, of the histogram buckets in ``timeCounts``.
+        public static let timeBounds = [
+            0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5,
+        ]
+        /// A histogram of group commit durations. The last bucket counts those above all bounds.
+        public internal(set) var timeCounts = [UInt64](repeating: 0, count: timeBounds.count + 1)
+
+        mutating func add(batches: Int, bytes: Int, time: Duration) {
+            groups += 1
+            self.batches += UInt64(batches)
+            self.bytes += UInt64(bytes)
+            self.time += time
+            slowest = max(slowest, time)
+            let seconds = time / .seconds(1)
+            timeCounts[Self.timeBounds.firstIndex { seconds <= $0 } ?? Self.timeBounds.count] += 1
+        }
     }
 }

@@ -6,8 +6,8 @@ import Synchronization
 
 /// Boxes the durability callback. A bare closure in a `Mutex` gains a reabstraction thunk each time it is read, so its
 /// call stack would grow without bound.
-struct NoticeReceiver: Sendable {
-    var tell: @Sendable (DurableNotice) -> Void
+struct DurabilityCallback: Sendable {
+    var notify: @Sendable (DurableNotice) -> Void
 }
 
 /// The only modifier of segment files. Its thread writes all queued batches, syncs once (group commit) and reports the
@@ -17,22 +17,22 @@ struct NoticeReceiver: Sendable {
 /// the monitor.
 final class LogWriter: @unchecked Sendable {
     /// An operation that the writer thread runs between group commits while the caller blocks.
-    enum Request: Sendable {
+    enum BlockingRequest: Sendable {
         case truncate(after: LSN)
         case reset(Baseline)
     }
 
-    private enum Work {
+    private enum NextTask {
         case write([Batch], generation: UInt64)
-        case request(Request)
+        case request(BlockingRequest)
         case stop
     }
 
-    let monitor: Monitor<LogState>
+    let monitor: ConditionMonitor<LogState>
     let store: SegmentStore
-    let scan: LogScan
+    let scan: LogScanner
     let logger: Logger
-    let receiver: Mutex<NoticeReceiver>
+    let receiver: Mutex<DurabilityCallback>
 
     /// The newest segment's file.
     var file: any DiskFile
@@ -48,10 +48,10 @@ final class LogWriter: @unchecked Sendable {
     /// The first LSN of the segment for which ``key`` was selected.
     private var keyedSegment: LSN?
 
-    var options: Log.Options { store.options }
+    var options: WALOptions { store.options }
 
     init(
-        scan: LogScan, file: any DiskFile, logger: Logger,
+        scan: LogScanner, file: any DiskFile, logger: Logger,
         onDurable: @escaping @Sendable (DurableNotice) -> Void
     ) {
         self.scan = scan
@@ -59,7 +59,7 @@ final class LogWriter: @unchecked Sendable {
         store = scan.store
         self.file = file
         self.logger = logger
-        receiver = Mutex(NoticeReceiver(tell: onDurable))
+        receiver = Mutex(DurabilityCallback(notify: onDurable))
         zeros = ByteBuffer(repeating: 0, count: scan.store.options.zeroAheadBytes)
     }
 
@@ -67,8 +67,8 @@ final class LogWriter: @unchecked Sendable {
         while true {
             switch nextWork() {
             case .write(let batches, let generation):
-                let tell = receiver.withLock { $0.tell }
-                write(batches, generation: generation, tell: tell)
+                let notify = receiver.withLock { $0.notify }
+                write(batches, generation: generation, notify: notify)
                 monitor.withLock { $0.isWriting = false }
             case .request(let request): answer(request)
             case .stop: return
@@ -76,7 +76,7 @@ final class LogWriter: @unchecked Sendable {
         }
     }
 
-    private func nextWork() -> Work {
+    private func nextWork() -> NextTask {
         monitor.withLock(when: { !$0.isWriting && ($0.request != nil || $0.isClosing || $0.mayWrite) }) { state in
             state.isWriting = true
             if let request = state.request { return .request(request) }
@@ -117,14 +117,14 @@ final class LogWriter: @unchecked Sendable {
         return notice
     }
 
-    private func write(_ batches: [Batch], generation: UInt64, tell: (DurableNotice) -> Void) {
+    private func write(_ batches: [Batch], generation: UInt64, notify: (DurableNotice) -> Void) {
         do throws(WALError) {
             try selectKey()
             var space = newestSegmentSpace()
             for queued in batches {
                 var batch = key?.seal(queued) ?? queued
                 if space.isFull(before: batch, limit: options.segmentBytesMax) {
-                    try flush(generation: generation, tell: tell)
+                    try flush(generation: generation, notify: notify)
                     try roll()
                     space = newestSegmentSpace()
                     try selectKey()
@@ -135,12 +135,12 @@ final class LogWriter: @unchecked Sendable {
                 space.end += UInt64(batch.bytes.readableBytes)
                 space.isEmpty = false
             }
-            try flush(generation: generation, tell: tell)
+            try flush(generation: generation, notify: notify)
         } catch {
             pending.removeAll()
             pendingBytes = 0
             fail(error)
-            tell(DurableNotice(result: .failure(error), generation: generation))
+            notify(DurableNotice(result: .failure(error), generation: generation))
         }
     }
 
@@ -158,15 +158,15 @@ final class LogWriter: @unchecked Sendable {
         keyedSegment = monitor.withLock { $0.segments.last?.first }
     }
 
-    private func newestSegmentSpace() -> SegmentSpace {
+    private func newestSegmentSpace() -> SegmentUsage {
         monitor.withLock { state in
             let segment = state.segments[state.segments.count - 1]
-            return SegmentSpace(end: segment.end, isEmpty: segment.isEmpty, isSealed: segment.sealedAt != nil)
+            return SegmentUsage(end: segment.end, isEmpty: segment.isEmpty, isSealed: segment.sealedAt != nil)
         }
     }
 
     /// Writes and syncs the pending batches, records them in the shared state, and reports the durable LSN.
-    private func flush(generation: UInt64, tell: (DurableNotice) -> Void) throws(WALError) {
+    private func flush(generation: UInt64, notify: (DurableNotice) -> Void) throws(WALError) {
         guard let newest = pending.last else { return }
         let offset = newestSegmentSpace().end
         var buffers = pending.map(\.bytes)
@@ -179,7 +179,7 @@ final class LogWriter: @unchecked Sendable {
         monitor.withLock { $0.publish(pending, queuedBytes: pendingBytes, time: time, options: options) }
         pending.removeAll(keepingCapacity: true)
         pendingBytes = 0
-        tell(DurableNotice(result: .success(newest.last), generation: generation))
+        notify(DurableNotice(result: .success(newest.last), generation: generation))
     }
 
     private func padding(after end: UInt64, in buffers: inout [ByteBuffer]) -> UInt64 {
@@ -212,7 +212,7 @@ final class LogWriter: @unchecked Sendable {
         monitor.withLock { $0.failure = $0.failure ?? error }
     }
 
-    func carryOut(_ request: Request) throws(WALError) {
+    func execute(_ request: BlockingRequest) throws(WALError) {
         if let failure = monitor.withLock({ $0.failure }) { throw .failed(cause: failure) }
         switch request {
         case .truncate(let after): try truncate(after: after)
@@ -220,8 +220,8 @@ final class LogWriter: @unchecked Sendable {
         }
     }
 
-    private func answer(_ request: Request) {
-        let outcome = Result { () throws(WALError) in try carryOut(request) }
+    private func answer(_ request: BlockingRequest) {
+        let outcome = Result { () throws(WALError) in try execute(request) }
         monitor.withLock { state in
             state.request = nil
             state.outcome = outcome
@@ -232,7 +232,7 @@ final class LogWriter: @unchecked Sendable {
 }
 
 /// How full the newest segment is.
-private struct SegmentSpace {
+private struct SegmentUsage {
     var end: UInt64
     var isEmpty: Bool
     let isSealed: Bool

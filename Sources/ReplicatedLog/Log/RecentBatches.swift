@@ -27,7 +27,7 @@ struct RecentBatches: Sendable {
     }
 
     /// Drops the batches after `lsn`, which must be a batch boundary.
-    mutating func cut(after lsn: LSN) {
+    mutating func truncate(after lsn: LSN) {
         while let newest = batches.last, newest.last > lsn {
             batches.removeLast()
             bytes -= Self.cost(newest)

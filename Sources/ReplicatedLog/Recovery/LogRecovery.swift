@@ -1,6 +1,5 @@
 import ClusterCore
 import Logging
-import NIOCore
 
 /// Crash recovery: keeps the longest valid prefix of the segments, and truncates the rest unless it includes committed
 /// entries.
@@ -9,44 +8,43 @@ struct LogRecovery {
     let committed: LSN
     let logger: Logger
 
-    struct Result {
+    struct RecoveredLog {
         let segments: [Segment]
-        let history: History
+        let history: GTIDHistory
         /// The active segment's open file.
         let file: any DiskFile
-        let report: Recovery
+        let report: RecoveryReport
     }
 
     /// The longest valid prefix of the log, and the corruption that ends it.
-    private struct Prefix {
+    private struct ValidPrefix {
         var segments: [Segment] = []
-        var history = History()
+        var history = GTIDHistory()
         var file: (any DiskFile)?
         /// The first corruption found, and the segment that contains it.
-        var damage: (segment: LSN, what: SegmentLoader.Damage)?
+        var damage: (segment: LSN, what: SegmentLoader.Corruption)?
         /// The first LSNs of the segments after the valid prefix, ascending.
         var rest: [LSN] = []
     }
 
-    func run() throws(WALError) -> Result {
+    func run() throws(WALError) -> RecoveredLog {
         let clock = ContinuousClock()
         let start = clock.now
         var prefix = try load()
         try checkCommitted(prefix)
-        let cut = try cutDamage(&prefix)
+        let cut = try truncateCorruption(&prefix)
         let file = try openNewest(&prefix)
-        try confirm(prefix.segments[prefix.segments.count - 1], file)
+        try rewriteAndSync(prefix.segments[prefix.segments.count - 1], file)
         let report = try report(prefix, cut: cut, duration: clock.now - start)
         if let cut { logger.warning("write-ahead log: \(cut)") }
-        return Result(segments: prefix.segments, history: prefix.history, file: file, report: report)
+        return RecoveredLog(segments: prefix.segments, history: prefix.history, file: file, report: report)
     }
 
-    private func load() throws(WALError) -> Prefix {
-        let firsts: [LSN]
+    private func load() throws(WALError) -> ValidPrefix {
         try store.removeUnfinished()
-        firsts = try store.list()
+        let firsts = try store.list()
         let loader = SegmentLoader(store: store)
-        var prefix = Prefix()
+        var prefix = ValidPrefix()
         for (index, first) in firsts.enumerated() {
             if let damage = try take(first, loader, into: &prefix) {
                 prefix.damage = (first, damage)
@@ -60,16 +58,16 @@ struct LogRecovery {
 
     /// Adds a segment's valid part to the prefix, and returns the corruption that follows it, if any.
     private func take(
-        _ first: LSN, _ loader: SegmentLoader, into prefix: inout Prefix
-    ) throws(WALError) -> SegmentLoader.Damage? {
-        let loaded: SegmentLoader.Loaded
+        _ first: LSN, _ loader: SegmentLoader, into prefix: inout ValidPrefix
+    ) throws(WALError) -> SegmentLoader.Corruption? {
+        let loaded: SegmentLoader.LoadedSegment
         switch try loader.load(first) {
         case .success(let found): loaded = found
         case .failure(let damage): return damage
         }
         if let previous = prefix.segments.last {
             guard first == previous.last.next, loaded.segment.header.previousTerm == previous.lastTerm else {
-                return SegmentLoader.Damage(
+                return SegmentLoader.Corruption(
                     offset: 0, bytes: loaded.segment.end,
                     reason: "it should continue LSN \(previous.last) of term \(previous.lastTerm)")
             }
@@ -83,7 +81,7 @@ struct LogRecovery {
         return loaded.damage
     }
 
-    private func checkCommitted(_ prefix: Prefix) throws(WALError) {
+    private func checkCommitted(_ prefix: ValidPrefix) throws(WALError) {
         let last = prefix.segments.last?.last ?? .zero
         if prefix.segments.isEmpty, let damage = prefix.damage, damage.segment > LSN(1), damage.segment > committed {
             // The oldest segment's header is lost, and with it the term and GTID state at which the log begins.
@@ -97,19 +95,19 @@ struct LogRecovery {
             reason: prefix.damage?.what.reason ?? "the log ends before it")
     }
 
-    private func cutDamage(_ prefix: inout Prefix) throws(WALError) -> Recovery.Cut? {
+    private func truncateCorruption(_ prefix: inout ValidPrefix) throws(WALError) -> RecoveryReport.TruncatedTail? {
         guard let damage = prefix.damage else { return nil }
         try store.remove(prefix.rest.reversed())
         if let newest = prefix.segments.last, newest.first == damage.segment, let file = prefix.file {
-            try store.cut(file, to: newest.end)
+            try store.truncate(file, to: newest.end)
         }
-        return Recovery.Cut(
+        return RecoveryReport.TruncatedTail(
             segment: Segment.name(damage.segment), offset: damage.what.offset,
             after: prefix.segments.last?.last ?? .zero, bytes: damage.what.bytes,
             segmentsRemoved: prefix.rest.filter { $0 != damage.segment }.count, reason: damage.what.reason)
     }
 
-    private func openNewest(_ prefix: inout Prefix) throws(WALError) -> any DiskFile {
+    private func openNewest(_ prefix: inout ValidPrefix) throws(WALError) -> any DiskFile {
         if let file = prefix.file {
             let newest = prefix.segments.count - 1
             if prefix.segments[newest].sealedAt == nil { try reserveIfPossible(file) }
@@ -117,7 +115,7 @@ struct LogRecovery {
             return file
         }
         let header = SegmentHeader(
-            first: LSN(1), previousTerm: .zero, created: store.options.nowSeconds, history: History())
+            first: LSN(1), previousTerm: .zero, created: store.options.nowSeconds, history: GTIDHistory())
         let created = try store.create(header)
         prefix.segments = [created.segment]
         return created.file
@@ -125,9 +123,9 @@ struct LogRecovery {
 
     /// Rewrites and syncs the active segment's tail. Only older segments and entries up to `committed` are known to
     /// have been synced.
-    private func confirm(_ newest: Segment, _ file: any DiskFile) throws(WALError) {
+    private func rewriteAndSync(_ newest: Segment, _ file: any DiskFile) throws(WALError) {
         let start = committed < newest.last ? newest.start(for: committed.next).offset : newest.end
-        try store.confirm(file, from: start, to: newest.sealedAt == nil ? newest.end : newest.fileBytes)
+        try store.rewriteAndSync(file, from: start, to: newest.sealedAt == nil ? newest.end : newest.fileBytes)
     }
 
     /// On a full disk the log must still open, so that old segments can be purged.
@@ -141,15 +139,15 @@ struct LogRecovery {
     }
 
     private func report(
-        _ prefix: Prefix, cut: Recovery.Cut?, duration: Duration
-    ) throws(WALError) -> Recovery {
+        _ prefix: ValidPrefix, cut: RecoveryReport.TruncatedTail?, duration: Duration
+    ) throws(WALError) -> RecoveryReport {
         let oldest = prefix.segments[0]
         let newest = prefix.segments[prefix.segments.count - 1]
         var termRuns = prefix.segments.flatMap(\.termRuns)
         if newest.last >= oldest.first, termRuns.first?.first != oldest.first {
             termRuns.insert(TermRun(first: oldest.first, term: oldest.header.previousTerm), at: 0)
         }
-        return Recovery(
+        return RecoveryReport(
             base: oldest.first.previous, baseTerm: oldest.header.previousTerm, termRuns: termRuns, last: newest.last,
             memberships: try newestMemberships(prefix.segments), state: prefix.history.frontier.state, cut: cut,
             duration: duration)
@@ -181,8 +179,44 @@ struct LogRecovery {
             throw error.reading(segment, at: scanner.offset, lsn: lsn)
         }
         guard let batch, batch.first == lsn, let membership = try batch.membership() else {
-            throw .corrupt(segment: segment.name, offset: scanner.offset, lsn: lsn, reason: "no membership lies there")
+            throw .corrupt(
+                segment: segment.name, offset: scanner.offset, lsn: lsn, reason: "a membership entry was expected")
         }
         return MembershipRecord(position: LogPosition(lsn: lsn, term: batch.term), membership: membership)
+    }
+}
+
+/// The state of the log that recovery found when opening it.
+public struct RecoveryReport: Sendable {
+    /// The LSN before the oldest retained entry, and its term.
+    public let base: LSN
+    public let baseTerm: Term
+    /// Where each term begins among the retained entries. The first run starts at the oldest entry.
+    public let termRuns: [TermRun]
+    public let last: LSN
+    /// The newest memberships in the log, ascending, at most four; those before may have been purged.
+    public let memberships: [MembershipRecord]
+    /// The GTID state at the end of the log.
+    public let state: GTIDState
+    /// The corrupt tail that recovery removed; nil if the log was intact.
+    public let cut: TruncatedTail?
+    public let duration: Duration
+
+    public struct TruncatedTail: Hashable, Sendable, CustomStringConvertible {
+        /// The name of the segment file with the first invalid batch.
+        public let segment: String
+        public let offset: UInt64
+        /// The LSN of the last valid entry.
+        public let after: LSN
+        /// Bytes removed from the segment, excluding preallocated space.
+        public let bytes: UInt64
+        /// How many later segments were removed.
+        public let segmentsRemoved: Int
+        public let reason: String
+
+        public var description: String {
+            "cut after LSN \(after): \(bytes) bytes of \(segment) from offset \(offset) on (\(reason))"
+                + (segmentsRemoved > 0 ? ", and \(segmentsRemoved) later segments" : "")
+        }
     }
 }

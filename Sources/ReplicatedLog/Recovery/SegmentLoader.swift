@@ -7,16 +7,16 @@ import NIOCore
 struct SegmentLoader {
     let store: SegmentStore
 
-    struct Loaded {
+    struct LoadedSegment {
         var segment: Segment
         /// The GTID history after the segment's last entry.
-        let history: History
+        let history: GTIDHistory
         let file: any DiskFile
         /// Corrupt data after the segment's last valid batch, if any.
-        let damage: Damage?
+        let damage: Corruption?
     }
 
-    struct Damage: Error {
+    struct Corruption: Error {
         let offset: UInt64
         /// The length of the corrupt region, up to its last non-zero byte.
         let bytes: UInt64
@@ -26,21 +26,21 @@ struct SegmentLoader {
     private static let windowBytes = 1 << 20
 
     /// Loads the segment that starts at `first`. Returns a failure if even its header is corrupt.
-    func load(_ first: LSN) throws(WALError) -> Result<Loaded, Damage> {
+    func load(_ first: LSN) throws(WALError) -> Result<LoadedSegment, Corruption> {
         let file = try store.open(first)
         let size = try file.size()
         let beginning = try SegmentHeader.bytes(in: file)
         let header: SegmentHeader
-        do throws(SegmentHeader.Fault) {
+        do throws(SegmentHeader.DecodingFailure) {
             header = try SegmentHeader(reading: beginning)
         } catch {
             switch error {
-            case .damaged(let reason): return .failure(Damage(offset: 0, bytes: size, reason: reason))
+            case .damaged(let reason): return .failure(Corruption(offset: 0, bytes: size, reason: reason))
             case .newerVersion(let version): throw .newerFormat(path: store.path(first), version: version)
             }
         }
         guard header.first == first, size >= UInt64(header.headerBytes) else {
-            return .failure(Damage(offset: 0, bytes: size, reason: "its header is that of another file"))
+            return .failure(Corruption(offset: 0, bytes: size, reason: "its header belongs to another segment"))
         }
         if let sealed = try loadSealed(header, file, size: size) { return .success(sealed) }
         return .success(try scan(header, file, size: size))
@@ -49,24 +49,25 @@ struct SegmentLoader {
     /// Loads a sealed segment from its trailer; nil if it has no valid trailer.
     private func loadSealed(
         _ header: SegmentHeader, _ file: any DiskFile, size: UInt64
-    ) throws(WALError) -> Loaded? {
+    ) throws(WALError) -> LoadedSegment? {
         let footBytes = UInt64(SegmentTrailer.footBytes)
         guard size >= UInt64(header.headerBytes) + footBytes else { return nil }
         let foot = try file.read(at: size - footBytes, length: Int(footBytes))
         guard let length = SegmentTrailer.length(foot: foot), UInt64(length) <= size else { return nil }
         let trailer = try file.read(at: size - UInt64(length), length: length)
         guard let segment = SegmentTrailer.decode(trailer, header: header, fileBytes: size) else { return nil }
-        return Loaded(segment: segment, history: segment.start(for: segment.last.next).history, file: file, damage: nil)
+        return LoadedSegment(
+            segment: segment, history: segment.start(for: segment.last.next).history, file: file, damage: nil)
     }
 
     /// Loads a segment by reading and verifying every batch.
-    private func scan(_ header: SegmentHeader, _ file: any DiskFile, size: UInt64) throws(WALError) -> Loaded {
+    private func scan(_ header: SegmentHeader, _ file: any DiskFile, size: UInt64) throws(WALError) -> LoadedSegment {
         var segment = Segment(header: header, fileBytes: size)
         var history = header.history
         // Scan without decrypting: a missing key must never be mistaken for corruption, which is truncated.
         var scanner = BatchScanner(file, from: segment.end, to: size, windowBytes: Self.windowBytes, cipher: nil)
         var keys: Set<KeyID> = []
-        var fault: BatchFault?
+        var fault: BatchDecodingError?
         do throws(WALError) {
             while let batch = try scanner.nextStored() {
                 guard batch.first == segment.last.next, batch.term >= segment.lastTerm else {
@@ -86,11 +87,11 @@ struct SegmentLoader {
         if let unknown = keys.first(where: { store.options.cipher?.knows($0) != true }) {
             throw .unknownKey(path: store.path(header.first), key: unknown)
         }
-        var damage: Damage?
+        var damage: Corruption?
         if let fault, let bytes = try bytesInUse(file, from: segment.end, to: size) {
-            damage = Damage(offset: segment.end, bytes: bytes, reason: fault.description)
+            damage = Corruption(offset: segment.end, bytes: bytes, reason: fault.description)
         }
-        return Loaded(segment: segment, history: history, file: file, damage: damage)
+        return LoadedSegment(segment: segment, history: history, file: file, damage: damage)
     }
 
     /// The length of the file region from `start` to its last non-zero byte; nil if it is all zeros.
@@ -112,7 +113,7 @@ extension ByteBuffer {
     fileprivate var bytesInUse: Int? {
         withUnsafeReadableBytes { bytes in
             guard let start = bytes.baseAddress else { return nil }
-            // A chunk of zeros equals itself shifted by one.
+            // Fast test for all zeros: the first byte is zero, and the buffer equals itself shifted by one byte.
             if bytes[0] == 0, memcmp(start, start + 1, bytes.count - 1) == 0 { return nil }
             return bytes.lastIndex { $0 != 0 }.map { $0 + 1 }
         }

@@ -1,4 +1,3 @@
-import ClusterCore
 import Cryptography
 import NIOCore
 
@@ -33,7 +32,7 @@ struct BatchScanner {
         var needed = BatchHeader.prefixBytes
         while true {
             try fill(needed)
-            do throws(BatchFault) {
+            do throws(BatchDecodingError) {
                 return try BatchHeader(peeking: window, at: Int(offset - windowStart))
             } catch {
                 guard case .incomplete(let more, let available) = error, more > needed, available >= needed else {
@@ -55,7 +54,7 @@ struct BatchScanner {
         let start = offset
         guard let batch = try nextStored() else { return nil }
         guard let keyID = batch.keyID else { return batch }
-        do throws(BatchFault) {
+        do throws(BatchDecodingError) {
             guard let cipher else { throw .unknownKey(keyID) }
             return try cipher.open(batch)
         } catch {
@@ -68,7 +67,7 @@ struct BatchScanner {
     mutating func nextStored() throws(WALError) -> Batch? {
         guard let header = try peekHeader() else { return nil }
         try fill(header.batchBytes)
-        do throws(BatchFault) {
+        do throws(BatchDecodingError) {
             let batch = try Batch(peeking: window, at: Int(offset - windowStart))
             offset += UInt64(header.batchBytes)
             return batch

@@ -9,14 +9,14 @@ struct SegmentHeader: Hashable, Sendable {
     /// When the segment was created, in seconds since 1970.
     let created: UInt64
     /// The GTID history before the segment's first entry.
-    let history: History
+    let history: GTIDHistory
 
     static let magic: UInt64 = 0x3147_4553_4C41_5757  // "WWALSEG1", little-endian
     static let version: UInt32 = 1
     static let blockBytes = 4096
     private static let fixedBytes = 80
     private static let markBytes = 16
-    static let headerBytesMax = rounded(fixedBytes + GTIDFrontier.marksMax * markBytes + 4)
+    static let headerBytesMax = rounded(fixedBytes + GTIDHighWaterMarks.marksMax * markBytes + 4)
 
     /// The header's size, padded to whole blocks. The first batch starts at this offset.
     var headerBytes: Int { Self.rounded(Self.fixedBytes + history.frontier.marks.count * Self.markBytes + 4) }
@@ -57,7 +57,7 @@ struct SegmentHeader: Hashable, Sendable {
     }
 
     /// Why a segment header could not be decoded.
-    enum Fault: Error, Hashable {
+    enum DecodingFailure: Error, Hashable {
         case damaged(String)
         case newerVersion(UInt32)
     }
@@ -96,7 +96,7 @@ extension ByteBuffer {
 
 extension SegmentHeader {
     /// - Parameter buffer: The file's first ``headerBytes(firstBlock:)`` bytes, or fewer if it is truncated.
-    init(reading buffer: ByteBuffer) throws(Fault) {
+    init(reading buffer: ByteBuffer) throws(DecodingFailure) {
         var fields = buffer
         guard let magic = fields.readInteger(endianness: .little, as: UInt64.self), magic == Self.magic else {
             throw .damaged("no segment header")
@@ -108,7 +108,7 @@ extension SegmentHeader {
             let created = fields.readInteger(endianness: .little, as: UInt64.self),
             let isOpen = fields.readInteger(endianness: .little, as: UInt32.self),
             let markCount = fields.readInteger(endianness: .little, as: UInt32.self),
-            markCount <= GTIDFrontier.marksMax, let run = fields.readOpenRun()
+            markCount <= GTIDHighWaterMarks.marksMax, let run = fields.readOpenRun()
         else { throw .damaged("the segment header is cut off") }
         let covered = Self.fixedBytes + Int(markCount) * Self.markBytes
         guard buffer.readableBytes >= covered + 4 else { throw .damaged("the segment header is cut off") }
@@ -121,9 +121,9 @@ extension SegmentHeader {
         for _ in 0..<markCount { if let mark = fields.readGTID() { marks.append(mark) } }
         self.init(
             first: LSN(first), previousTerm: Term(previousTerm), created: created,
-            history: History(frontier: GTIDFrontier(marks: marks), open: isOpen == 0 ? nil : run))
+            history: GTIDHistory(frontier: GTIDHighWaterMarks(marks: marks), open: isOpen == 0 ? nil : run))
         guard self.first > .zero, self.first < .limit, Int(headerBytes) == self.headerBytes else {
-            throw .damaged("the segment header makes no sense")
+            throw .damaged("the segment header has invalid fields")
         }
     }
 }

@@ -1,11 +1,12 @@
 import ClusterCore
+import Glibc
 import NIOCore
 
 /// The segment files of one directory: naming, creating, sealing, removing. Holds no descriptor.
 struct SegmentStore: Sendable {
     let disk: any Disk
     let directory: String
-    let options: Log.Options
+    let options: WALOptions
 
     private static let unfinished = ".tmp"
 
@@ -49,7 +50,7 @@ struct SegmentStore: Sendable {
     }
 
     /// Seals a segment: appends the trailer and releases unused preallocated space.
-    func seal(_ segment: inout Segment, file: any DiskFile, history: History) throws(WALError) {
+    func seal(_ segment: inout Segment, file: any DiskFile, history: GTIDHistory) throws(WALError) {
         let sealedAt = options.nowSeconds
         // A final index point records the GTID history with which the next segment begins.
         segment.index.add(lsn: segment.last.next, offset: segment.end, history: history)
@@ -62,7 +63,7 @@ struct SegmentStore: Sendable {
     }
 
     /// Durably truncates a segment file to `end` bytes. The rest reads as zeros, so that stale batches cannot reappear.
-    func cut(_ file: any DiskFile, to end: UInt64) throws(WALError) {
+    func truncate(_ file: any DiskFile, to end: UInt64) throws(WALError) {
         try file.truncate(to: end)
         try reserve(file)
         if options.fsync { try file.syncAll() }
@@ -72,7 +73,7 @@ struct SegmentStore: Sendable {
     ///
     /// The data may exist only in the page cache, if the previous process died before its sync or the sync failed.
     /// After a failed sync the kernel marks the pages clean, so another sync alone would not write them.
-    func confirm(_ file: any DiskFile, from start: UInt64, to end: UInt64) throws(WALError) {
+    func rewriteAndSync(_ file: any DiskFile, from start: UInt64, to end: UInt64) throws(WALError) {
         guard options.fsync else { return }
         var offset = start
         while offset < end {
@@ -94,4 +95,39 @@ struct SegmentStore: Sendable {
             if options.fsync { try disk.syncDirectory(directory) }
         }
     }
+}
+
+/// How the log uses disk and memory.
+public struct WALOptions: Sendable {
+    /// The size at which the log rolls to a new segment. Only a single larger batch can exceed it.
+    public var segmentBytesMax = 64 << 20
+    /// Whether writes are synced. Disable only in tests and benchmarks: nothing then survives a power loss.
+    public var fsync = true
+    /// Whether to preallocate each segment, so that a full disk is detected at its creation and not during a
+    /// commit.
+    public var reservesSpace = true
+    /// How many zeros to write ahead of the batches whenever a write extends the used part of a segment. Syncs
+    /// within that region then need no file system journal commit.
+    public var zeroAheadBytes = 256 << 10
+    /// How much memory recently appended batches may use beyond those that are not durable yet.
+    public var cacheBytesMax = 16 << 20
+    /// How many bytes may wait for the disk before ``Log/append(_:)`` refuses.
+    public var queueBytesMax = 64 << 20
+    /// The most bytes that one group commit syncs, which bounds latency under load.
+    public var groupBytesMax = 16 << 20
+    /// The distance in bytes between points of a segment's sparse index.
+    public var indexIntervalBytes = 256 << 10
+    /// How many segments are kept open for reading.
+    public var openFilesMax = 16
+    /// Encrypts the transactions in segment files; nil stores them unencrypted.
+    public var cipher: LogCipher?
+    /// The clock, in milliseconds since 1970.
+    public var nowMs: @Sendable () -> UInt64 = {
+        var now = timespec()
+        clock_gettime(CLOCK_REALTIME, &now)
+        return UInt64(max(0, now.tv_sec)) * 1_000 + UInt64(now.tv_nsec) / 1_000_000
+    }
+    var nowSeconds: UInt64 { nowMs() / 1_000 }
+
+    public init() {}
 }

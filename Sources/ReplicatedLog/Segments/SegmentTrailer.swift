@@ -95,11 +95,11 @@ extension ByteBuffer {
         return elements
     }
 
-    fileprivate mutating func readPair() -> SegmentIndex.Pair? {
+    fileprivate mutating func readPair() -> SegmentIndex.DomainAndServer? {
         guard let domain = readInteger(endianness: .little, as: UInt32.self),
             let server = readInteger(endianness: .little, as: UInt32.self)
         else { return nil }
-        return SegmentIndex.Pair(domain: domain, server: server)
+        return SegmentIndex.DomainAndServer(domain: domain, server: server)
     }
 
     fileprivate mutating func readPoint() -> SegmentIndex.Point? {

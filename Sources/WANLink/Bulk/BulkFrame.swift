@@ -52,9 +52,9 @@ enum BulkError: Error, Equatable, CustomStringConvertible {
         case .malformed(let what): "malformed: \(what)"
         case .outOfOrder(let sequence, let expected): "bulk frame \(sequence) where \(expected) is the next"
         case .overdrawn(let cost, let limit): "\(cost) bytes were sent on a credit of \(limit)"
-        case .decompression(let what): "bulk can't be decompressed: \(what)"
-        case .compression(let what): "bulk can't be compressed: \(what)"
-        case .content(let what): "bulk can't be unpacked: \(what)"
+        case .decompression(let what): "bulk data cannot be decompressed: \(what)"
+        case .compression(let what): "bulk data cannot be compressed: \(what)"
+        case .content(let what): "bulk data cannot be unpacked: \(what)"
         }
     }
 }
@@ -72,7 +72,41 @@ extension BulkFrame {
         guard Int(cost) >= payload.readableBytes else {
             throw .malformed("a bulk frame that costs less than its length")
         }
-        if form == .stored, Int(rawBytes) != payload.readableBytes { throw .malformed("a stored frame of two lengths") }
+        if form == .stored, Int(rawBytes) != payload.readableBytes {
+            throw .malformed("an uncompressed frame whose lengths differ")
+        }
         self.init(sequence: sequence, form: form, cost: Int(cost), rawBytes: Int(rawBytes), content: payload)
+    }
+}
+
+/// Restores the order of a bulk session's frames, which arrive on several streams.
+///
+/// Memory is bounded because frames are checked against the receiver's credit first.
+struct FrameReorderBuffer: Sendable {
+    private(set) var next: UInt64 = 0
+    private var waiting: [UInt64: BulkFrame] = [:]
+    /// The credit used by buffered out-of-order frames.
+    private(set) var waitingBytes = 0
+    /// A frame further ahead of the expected sequence number than this is a protocol error.
+    static let waitingFramesMax = 65_536
+
+    /// Adds a frame and returns all frames that can now be delivered in order.
+    mutating func insert(_ frame: BulkFrame) throws(BulkError) -> [BulkFrame] {
+        guard frame.sequence >= next, waiting[frame.sequence] == nil,
+            frame.sequence - next <= UInt64(FrameReorderBuffer.waitingFramesMax)
+        else { throw .outOfOrder(sequence: frame.sequence, expected: next) }
+        guard frame.sequence == next else {
+            waiting[frame.sequence] = frame
+            waitingBytes += frame.cost
+            return []
+        }
+        var ready = [frame]
+        next += 1
+        while let following = waiting.removeValue(forKey: next) {
+            waitingBytes -= following.cost
+            ready.append(following)
+            next += 1
+        }
+        return ready
     }
 }

@@ -17,7 +17,7 @@ protocol BulkReceiverOwner: AnyObject {
 ///
 /// All state is confined to the event loop. Decompression runs on worker threads.
 final class BulkReceiver {
-    private struct Waiting {
+    private struct QueuedFrame {
         var frame: BulkFrame
         var session: UInt64
         /// The session's decompressor; nil for an uncompressed frame.
@@ -33,11 +33,11 @@ final class BulkReceiver {
     private var session: UInt64 = 0
     private var streams: [UInt8: PeerConnection] = [:]
     private var streamsWanted = 0
-    private var grant: CreditGrant
-    private var reassembly = Reassembly()
+    private var grant: ReceiverCredit
+    private var reassembly = FrameReorderBuffer()
     private var decompressor: StreamDecompressor?
     /// Ordered frames that await delivery. They outlive their session, so that they need not be sent again.
-    private var queue = CircularBuffer<Waiting>()
+    private var queue = CircularBuffer<QueuedFrame>()
     /// The bytes in `queue` that belong to closed sessions.
     private var staleBytes = 0
     private var isWorking = false
@@ -51,10 +51,10 @@ final class BulkReceiver {
         self.logger = logger
         self.payloads = payloads
         rawBytesMax = 2 * frameBytesMax
-        grant = CreditGrant(windowBytes: windowBytes)
+        grant = ReceiverCredit(windowBytes: windowBytes)
     }
 
-    var lines: [PeerConnection] { Array(streams.values) }
+    var connections: [PeerConnection] { Array(streams.values) }
     /// Whether all streams of the bulk session are connected.
     var isConnected: Bool { streamsWanted > 0 && streams.count == streamsWanted }
 
@@ -69,10 +69,10 @@ final class BulkReceiver {
             streamsWanted = Int(stream.count)
         }
         guard Int(stream.count) == streamsWanted, streams[stream.index] == nil else {
-            return connection.close(reason: "stream \(stream.index) of its session is there already")
+            return connection.close(reason: "stream \(stream.index) of its session is already connected")
         }
         streams[stream.index] = connection
-        tellCredit(first: true)
+        sendCredit(first: true)
     }
 
     /// Ends the session of a closed connection, because its frames in flight are lost.
@@ -82,14 +82,14 @@ final class BulkReceiver {
     }
 
     func end(reason: String) {
-        let lines = lines
+        let connections = connections
         streams = [:]
         streamsWanted = 0
         staleBytes = queue.reduce(0) { $0 + $1.frame.cost }
-        grant = CreditGrant(windowBytes: grant.windowBytes)
-        reassembly = Reassembly()
+        grant = ReceiverCredit(windowBytes: grant.windowBytes)
+        reassembly = FrameReorderBuffer()
         decompressor = nil
-        for line in lines { line.close(reason: reason) }
+        for connection in connections { connection.close(reason: reason) }
     }
 
     /// Ends the session and discards undelivered frames, after the peer was removed from the cluster.
@@ -112,7 +112,7 @@ final class BulkReceiver {
             let frame = try BulkFrame(payload, rawBytesMax: rawBytesMax)
             try grant.receive(cost: frame.cost)
             for ready in try reassembly.insert(frame) {
-                queue.append(Waiting(frame: ready, session: session, decompressor: try context(for: ready)))
+                queue.append(QueuedFrame(frame: ready, session: session, decompressor: try context(for: ready)))
             }
         } catch { return fail(error) }
         advance()
@@ -136,10 +136,10 @@ final class BulkReceiver {
                 deliver([next.frame.content], of: next)
             }
         }
-        tellCredit()
+        sendCredit()
     }
 
-    private func start(_ waiting: Waiting, _ decompressor: StreamDecompressor) {
+    private func start(_ waiting: QueuedFrame, _ decompressor: StreamDecompressor) {
         isWorking = true
         let job = DecompressionJob(frame: waiting.frame, decompressor: decompressor, content: payloads)
         guard let network else { return }
@@ -164,7 +164,7 @@ final class BulkReceiver {
         advance()
     }
 
-    private func deliver(_ payloads: [ByteBuffer], of waiting: Waiting) {
+    private func deliver(_ payloads: [ByteBuffer], of waiting: QueuedFrame) {
         if waiting.session == session, streamsWanted > 0 {
             grant.take(cost: waiting.frame.cost)
         } else {
@@ -177,31 +177,12 @@ final class BulkReceiver {
     // MARK: Credit
 
     /// Sends the peer new flow control credit, if any is due. Call it when the local backlog shrinks.
-    func tellCredit(first: Bool = false) {
-        guard isConnected, let network, let line = streams[0] else { return }
+    func sendCredit(first: Bool = false) {
+        guard isConnected, let network, let connection = streams[0] else { return }
         let held = network.bulkHeldBytes + staleBytes
         guard let message = grant.next(heldBytes: held, obstacle: network.bulkObstacle, isFirst: first) else { return }
         var payload = ByteBuffer()
         message.write(to: &payload)
-        line.send(.credit, [payload])
-    }
-}
-
-/// Decompresses one bulk frame into payloads on a worker thread.
-struct DecompressionJob: Sendable {
-    let frame: BulkFrame
-    let decompressor: StreamDecompressor
-    let content: any BulkPayloads
-
-    func run() throws(BulkError) -> [ByteBuffer] {
-        var raw = try decompressor.decompress(frame.content, rawBytes: frame.rawBytes)
-        var payloads: [ByteBuffer] = []
-        while raw.readableBytes > 0 {
-            guard let length = raw.readInteger(as: UInt32.self), let payload = raw.readSlice(length: Int(length)) else {
-                throw .malformed("a payload ends beyond its frame")
-            }
-            do { payloads.append(try content.pack(payload)) } catch { throw .content("\(error)") }
-        }
-        return payloads
+        connection.send(.credit, [payload])
     }
 }

@@ -21,12 +21,12 @@ final class BulkSender {
         var compresses: Bool
         /// The round-trip time at which compression starts. It stops below half of this. Zero always compresses, even
         /// before the first measurement.
-        var farFrom: TimeAmount
+        var compressFromRoundTrip: TimeAmount
         var payloads: any BulkPayloads
         /// The limit on queued payload bytes, before link compression.
         var queueBytesMax: Int
         /// The limit on unsent bytes per connection.
-        var lineBytesMax: Int
+        var connectionBytesMax: Int
     }
 
     /// The payload bytes compressed into one frame. Only a single larger payload exceeds this.
@@ -41,10 +41,10 @@ final class BulkSender {
 
     /// The sender's state that is discarded when a bulk session ends.
     private struct SessionState {
-        var lines: [PeerConnection] = []
+        var connections: [PeerConnection] = []
         /// Whether the receiver's first credit message has arrived.
         var hasCredit = false
-        var credit = CreditAccount()
+        var credit = SenderCredit()
         var nextSequence: UInt64 = 0
         var compressor: StreamCompressor?
         var queue = CircularBuffer<Payload>()
@@ -64,10 +64,10 @@ final class BulkSender {
     private var peerDecompresses = false
     private var peerKnowsGroups = false
     private var chooser = CompressionLevelChooser()
-    private var isFar = false
+    private var isDistant = false
     private var isAdvancing = false
     /// Set during `send`, whose caller checks the capacity itself and needs no writability callback.
-    private var isTaking = false
+    private var isEnqueuing = false
     private(set) var counters = BulkCounters()
 
     init(_ settings: Settings, on eventLoop: any EventLoop, owner: any BulkSenderOwner) {
@@ -78,18 +78,18 @@ final class BulkSender {
 
     // MARK: The session
 
-    var isReady: Bool { !session.lines.isEmpty && session.hasCredit }
-    var credit: CreditAccount { session.credit }
+    var isReady: Bool { !session.connections.isEmpty && session.hasCredit }
+    var credit: SenderCredit { session.credit }
 
     /// Starts a session with one connection per stream. It is ready once the receiver's first credit has arrived, which
     /// may already be the case.
     ///
     /// - Precondition: The previous session is closed.
-    func open(_ lines: [PeerConnection]) {
-        precondition(session.lines.isEmpty, "a bulk session begins while another is open")
-        session.lines = lines
-        peerDecompresses = lines.allSatisfy { $0.welcome?.features.contains(.zstd) ?? false }
-        peerKnowsGroups = lines.allSatisfy { $0.welcome?.features.contains(.batchGroups) ?? false }
+    func open(_ connections: [PeerConnection]) {
+        precondition(session.connections.isEmpty, "a bulk session begins while another is open")
+        session.connections = connections
+        peerDecompresses = connections.allSatisfy { $0.welcome?.features.contains(.zstd) ?? false }
+        peerKnowsGroups = connections.allSatisfy { $0.welcome?.features.contains(.batchGroups) ?? false }
         if isReady { owner?.bulkReady() }
     }
 
@@ -114,7 +114,7 @@ final class BulkSender {
 
     // MARK: Sending
 
-    private var unsentBytes: Int { session.lines.reduce(0) { $0 + $1.unsentBytes } }
+    private var unsentBytes: Int { session.connections.reduce(0) { $0 + $1.unsentBytes } }
     private var queueRoom: Int { settings.queueBytesMax - session.queuedBytes - session.workingBytes - unsentBytes }
 
     /// How many more payload bytes the send queue and the receiver's credit allow.
@@ -134,9 +134,9 @@ final class BulkSender {
         }
         session.queue.append(Payload(parts: parts, bytes: bytes))
         session.queuedBytes += bytes
-        isTaking = true
+        isEnqueuing = true
         advance()
-        isTaking = false
+        isEnqueuing = false
         return true
     }
 
@@ -145,58 +145,62 @@ final class BulkSender {
         // A write can re-enter this method through the socket's writability callback.
         guard !isAdvancing else { return }
         isAdvancing = true
-        while isReady, !session.isWorking, !session.queue.isEmpty, session.credit.hasRoom, let line = freestLine() {
-            if compresses { startJob() } else { sendStored(on: line) }
+        while isReady, !session.isWorking, !session.queue.isEmpty, session.credit.hasRoom,
+            let connection = leastLoadedConnection()
+        {
+            if compresses { startJob() } else { sendStored(on: connection) }
         }
         isAdvancing = false
-        tellIfWritable()
+        notifyIfWritable()
     }
 
-    private func tellIfWritable() {
+    private func notifyIfWritable() {
         if capacity == 0 || queueRoom < settings.queueBytesMax / 2 {
             if isReady { session.owesWritable = true }
-        } else if session.owesWritable, !isTaking {
+        } else if session.owesWritable, !isEnqueuing {
             session.owesWritable = false
             owner?.bulkWritable()
         }
     }
 
     /// The stream with the fewest unsent bytes; nil if all streams are full.
-    private func freestLine() -> PeerConnection? {
-        guard let line = session.lines.min(by: { $0.unsentBytes < $1.unsentBytes }) else { return nil }
-        return line.unsentBytes < settings.lineBytesMax ? line : nil
+    private func leastLoadedConnection() -> PeerConnection? {
+        guard let connection = session.connections.min(by: { $0.unsentBytes < $1.unsentBytes }) else { return nil }
+        return connection.unsentBytes < settings.connectionBytesMax ? connection : nil
     }
 
-    private func sendStored(on line: PeerConnection) {
+    private func sendStored(on connection: PeerConnection) {
         let payload = session.queue.removeFirst()
         session.queuedBytes -= payload.bytes
-        emit(.stored, payload.parts, cost: payload.bytes, rawBytes: payload.bytes, on: line)
+        emit(.stored, payload.parts, cost: payload.bytes, rawBytes: payload.bytes, on: connection)
     }
 
-    private func emit(_ form: BulkEncoding, _ parts: [ByteBuffer], cost: Int, rawBytes: Int, on line: PeerConnection) {
+    private func emit(
+        _ form: BulkEncoding, _ parts: [ByteBuffer], cost: Int, rawBytes: Int, on connection: PeerConnection
+    ) {
         let header = BulkFrame.header(sequence: session.nextSequence, form: form, cost: cost, rawBytes: rawBytes)
         session.nextSequence += 1
         session.credit.spend(cost)
         let wireBytes = parts.reduce(FrameHeader.byteCount + header.readableBytes) { $0 + $1.readableBytes }
         counters.add(rawBytes: rawBytes, wireBytes: wireBytes)
-        line.send(.bulk, [header] + parts)
+        connection.send(.bulk, [header] + parts)
     }
 
     // MARK: Compressing
 
     /// The current zstd level; nil while payloads are not compressed.
-    var compressionLevel: Int? { isFar && settings.compresses && peerDecompresses ? chooser.level : nil }
+    var compressionLevel: Int? { isDistant && settings.compresses && peerDecompresses ? chooser.level : nil }
 
     private var compresses: Bool {
         guard settings.compresses, peerDecompresses else { return false }
-        guard settings.farFrom > .zero else {
-            isFar = true
+        guard settings.compressFromRoundTrip > .zero else {
+            isDistant = true
             return true
         }
         guard let roundTrip = owner?.roundTripMin else { return false }
-        if roundTrip >= settings.farFrom { isFar = true }
-        if roundTrip.nanoseconds < settings.farFrom.nanoseconds / 2 { isFar = false }
-        return isFar
+        if roundTrip >= settings.compressFromRoundTrip { isDistant = true }
+        if roundTrip.nanoseconds < settings.compressFromRoundTrip.nanoseconds / 2 { isDistant = false }
+        return isDistant
     }
 
     private func startJob() {
@@ -225,7 +229,7 @@ final class BulkSender {
     }
 
     private func finished(
-        _ result: Result<CompressionJob.Piece, BulkError>, _ time: TimeAmount, sessionID: Int
+        _ result: Result<CompressionJob.CompressedChunk, BulkError>, _ time: TimeAmount, sessionID: Int
     ) {
         guard sessionID == self.sessionID else { return }
         session.isWorking = false
@@ -234,8 +238,8 @@ final class BulkSender {
         case .success(let piece):
             let cost = max(session.workingBytes, piece.content.readableBytes)
             session.workingBytes = 0
-            guard let line = session.lines.min(by: { $0.unsentBytes < $1.unsentBytes }) else { return }
-            emit(.zstd, [piece.content], cost: cost, rawBytes: piece.rawBytes, on: line)
+            guard let connection = session.connections.min(by: { $0.unsentBytes < $1.unsentBytes }) else { return }
+            emit(.zstd, [piece.content], cost: cost, rawBytes: piece.rawBytes, on: connection)
             chooser.note(
                 rawBytes: piece.rawBytes, wireBytes: piece.content.readableBytes, busy: time, now: .now(),
                 receiverLimits: !session.credit.hasRoom)
@@ -253,37 +257,5 @@ public struct BulkCounters: Sendable, Equatable {
     mutating func add(rawBytes: Int, wireBytes: Int) {
         self.rawBytes += UInt64(rawBytes)
         self.wireBytes += UInt64(wireBytes)
-    }
-}
-
-/// Compresses payloads into one bulk frame on a worker thread.
-struct CompressionJob: Sendable {
-    let payloads: [[ByteBuffer]]
-    let level: Int
-    let compressor: StreamCompressor
-    let content: any BulkPayloads
-    /// Whether the peer understands groups of batches.
-    let groups: Bool
-
-    struct Piece: Sendable {
-        var content: ByteBuffer
-        var rawBytes: Int
-    }
-
-    func run() throws(BulkError) -> Piece {
-        var parts: [ByteBuffer] = []
-        var rawBytes = 0
-        for payload in payloads {
-            let expanded: [ByteBuffer]
-            do {
-                expanded = try content.expand(
-                    payload, bytesMax: max(0, BulkSender.expandedBytesMax - rawBytes), groups: groups)
-            } catch { throw .content("\(error)") }
-            let length = expanded.reduce(0) { $0 + $1.readableBytes }
-            parts.append(ByteBuffer(integer: UInt32(length)))
-            parts += expanded
-            rawBytes += MemoryLayout<UInt32>.size + length
-        }
-        return Piece(content: try compressor.compress(parts, level: level, areSorted: groups), rawBytes: rawBytes)
     }
 }

@@ -16,7 +16,7 @@ struct CreditMessage: Equatable, Sendable {
 }
 
 /// The sender's flow control state: credit granted and spent.
-struct CreditAccount: Equatable, Sendable {
+struct SenderCredit: Equatable, Sendable {
     private(set) var spent: UInt64 = 0
     private(set) var limit: UInt64 = 0
     private(set) var obstacle = ""
@@ -37,12 +37,12 @@ struct CreditAccount: Equatable, Sendable {
 ///
 /// Bytes count against the window until they are delivered in order (`taken`), and then for as long as the application
 /// holds them, for example until they are on disk.
-struct CreditGrant: Equatable, Sendable {
+struct ReceiverCredit: Equatable, Sendable {
     let windowBytes: Int
     private(set) var limit: UInt64 = 0
     private(set) var received: UInt64 = 0
     private(set) var taken: UInt64 = 0
-    private(set) var toldObstacle = ""
+    private(set) var reportedObstacle = ""
 
     init(windowBytes: Int) { self.windowBytes = windowBytes }
 
@@ -66,11 +66,11 @@ struct CreditGrant: Equatable, Sendable {
         let free = max(0, windowBytes - heldBytes)
         let possible = obstacle == nil ? max(limit, taken + UInt64(free)) : limit
         let obstacle = obstacle ?? ""
-        guard isFirst || obstacle != toldObstacle || possible - limit >= UInt64(max(1, windowBytes / 8)) else {
+        guard isFirst || obstacle != reportedObstacle || possible - limit >= UInt64(max(1, windowBytes / 8)) else {
             return nil
         }
         limit = possible
-        toldObstacle = obstacle
+        reportedObstacle = obstacle
         return CreditMessage(limit: limit, obstacle: obstacle)
     }
 }

@@ -1,6 +1,31 @@
-import ClusterCore
 import NIOCore
 import TLS
+
+/// Callbacks from a ``PeerConnection``, all on its event loop.
+protocol PeerConnectionOwner: AnyObject {
+    /// Decides whether to accept an incoming connection, given its hello.
+    func connection(_ connection: PeerConnection, validate hello: PeerHello) -> HelloValidator.Verdict
+    /// Validates the peer's handshake reply. Returns the reason to reject it, or nil.
+    func connection(_ connection: PeerConnection, validate welcome: HelloReply) -> String?
+    /// The handshake has completed. On an accepted connection, ``PeerConnection/hello`` identifies the peer.
+    func connectionEstablished(_ connection: PeerConnection)
+    /// Delivers a received frame, other than a handshake or keepalive frame.
+    func connection(_ connection: PeerConnection, received frame: Frame)
+    /// The connection's send queue has drained to half of its limit.
+    func connectionWritable(_ connection: PeerConnection)
+    /// Called once when the connection closes for any reason, if its channel was ever active.
+    func connectionClosed(_ connection: PeerConnection, reason: String)
+}
+
+/// An owner implements the handshake callback for its own side only. The defaults refuse the other side's message.
+extension PeerConnectionOwner {
+    func connection(_ connection: PeerConnection, validate hello: PeerHello) -> HelloValidator.Verdict {
+        .refusal("this side dialled")
+    }
+
+    func connection(_ connection: PeerConnection, validate welcome: HelloReply) -> String? { "this side was dialled" }
+    func connectionWritable(_ connection: PeerConnection) {}
+}
 
 /// One TCP connection between two nodes: framing, handshake, keepalive and counters. It neither interprets payloads nor
 /// reconnects.
@@ -14,7 +39,7 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
 
     private enum State {
         /// The handshake is in progress: waiting for the peer's hello or welcome.
-        case greeting
+        case handshaking
         case established
         /// No more frames are read or sent. `reason` is reported to the connection's owner.
         case closing(reason: String)
@@ -25,26 +50,26 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
     let limits: Limits
     /// The handshake's hello message. On an accepted connection it is nil until received.
     private(set) var hello: PeerHello?
-    private(set) var welcome: Welcome?
+    private(set) var welcome: HelloReply?
     /// The reason that the peer gave for refusing this outgoing connection.
     private(set) var refusal: String?
     private(set) var establishedAt: NIODeadline?
-    private(set) var roundTrip: RoundTrip?
+    private(set) var roundTrip: RoundTripEstimate?
     /// The TCP congestion control in effect; nil if the channel has none.
-    private(set) var congestion: Congestion?
+    private(set) var congestion: CongestionControl?
     private(set) var bytesIn: UInt64 = 0
     private(set) var bytesOut: UInt64 = 0
     private(set) var remoteAddress = "unknown"
     /// The connection's TLS state; nil without TLS.
-    private(set) var secured: SecuredChannel?
+    private(set) var secured: ConnectionTLS?
 
     private weak var owner: (any PeerConnectionOwner)?
-    private var state = State.greeting
+    private var state = State.handshaking
     private var decoder = FrameDecoder(frameBytesMax: PeerHello.byteCountMax)
     private var keepalive = Keepalive()
     private var ticker: Scheduled<Void>?
     /// Timer ticks spent in the handshake or while closing, which the timeout also limits.
-    private var ticksOutsideConversation = 0
+    private var ticksNotEstablished = 0
     private var context: ChannelHandlerContext?
     /// A reusable buffer for headers and small frames. It is uniquely referenced again once the socket has written it.
     private var scratch = ByteBuffer()
@@ -67,7 +92,7 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
     var isEstablished: Bool {
         switch state {
         case .established: true
-        case .greeting, .closing, .closed: false
+        case .handshaking, .closing, .closed: false
         }
     }
 
@@ -92,7 +117,7 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
 
     /// Pauses or resumes reading, to apply backpressure to a tunnel.
     func setReading(_ reads: Bool) { context?.channel.setReading(reads) }
-    func readTunnelPieces() { context?.channel.readTunnelPieces() }
+    func limitReadsForTunnel() { context?.channel.limitReadsForTunnel() }
 
     // MARK: Sending
 
@@ -194,12 +219,12 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
     /// Adds TLS to the channel. This connection must be the next handler in the pipeline.
     func protect(_ channel: any Channel, by handler: TLSHandler) throws {
         try channel.pipeline.syncOperations.addHandler(handler)
-        secured = SecuredChannel(handler)
+        secured = ConnectionTLS(handler)
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         let bytes = unwrapInboundIn(data)
-        keepalive.heard()
+        keepalive.recordTraffic()
         bytesIn += UInt64(bytes.readableBytes)
         guard isReading else { return }
         decoder.append(bytes)
@@ -220,7 +245,7 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
         let reason =
             switch state {
             case .closing(let reason): reason
-            case .greeting: "the other side closed it before the handshake was done"
+            case .handshaking: "the other side closed it before the handshake was done"
             case .established, .closed: "the other side closed it"
             }
         state = .closed
@@ -230,27 +255,27 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        close(reason: (error as? TLSError).map(SecuredChannel.explain) ?? "\(error)")
+        close(reason: (error as? TLSError).map(ConnectionTLS.explain) ?? "\(error)")
     }
 
     // MARK: Handshake and keepalive
 
     private var isReading: Bool {
         switch state {
-        case .greeting, .established: true
+        case .handshaking, .established: true
         case .closing, .closed: false
         }
     }
 
     private func tick() {
         switch state {
-        case .greeting, .closing:
-            ticksOutsideConversation += 1
-            guard ticksOutsideConversation >= Keepalive.ticksPerTimeout else { return }
+        case .handshaking, .closing:
+            ticksNotEstablished += 1
+            guard ticksNotEstablished >= Keepalive.ticksPerTimeout else { return }
             close(reason: "no handshake within \(limits.timeout.nanoseconds / 1_000_000) ms")
         case .established:
             // Silence is expected while reading is paused; the code that paused it must limit the wait.
-            if !isChannelReading { keepalive.heard() }
+            if !isChannelReading { keepalive.recordTraffic() }
             keepalive.recordSendProgress(bytesOut: bytesOut, unsentBytes: UInt64(unsentBytes))
             switch keepalive.tick() {
             case .dead: close(reason: "silent for \(limits.timeout.nanoseconds / 1_000_000) ms")
@@ -268,15 +293,15 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
 
     private func receive(_ frame: Frame, context: ChannelHandlerContext) {
         switch (frame.type, side, isEstablished) {
-        case (.hello, .accepted, false): greet(frame.payload, context: context)
-        case (.welcome, .dialled, false): enter(frame.payload)
+        case (.hello, .accepted, false): receiveHello(frame.payload, context: context)
+        case (.welcome, .dialled, false): receiveWelcome(frame.payload)
         case (.refusal, .dialled, _):
             let reason = String(buffer: frame.payload).printable
             refusal = reason
             close(reason: HandshakeError.refused(reason).description)
         case (.ping, _, true) where frame.payload.readableBytes == 8:
             send(.pong, [frame.payload])
-        case (.pong, _, true) where frame.payload.readableBytes == 8: ponged(frame.payload)
+        case (.pong, _, true) where frame.payload.readableBytes == 8: receivePong(frame.payload)
         case (.control, .accepted, true) where hello?.purpose == .control,
             (.credit, .dialled, true) where hello?.purpose == .bulk,
             (.bulk, .accepted, true) where hello?.purpose == .bulk,
@@ -291,14 +316,14 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
         }
     }
 
-    private func greet(_ payload: ByteBuffer, context: ChannelHandlerContext) {
+    private func receiveHello(_ payload: ByteBuffer, context: ChannelHandlerContext) {
         var payload = payload
         do throws(HandshakeError) {
             var hello = try PeerHello(from: &payload)
             hello.remoteAddress = remoteAddress
             hello.certificate = secured?.peer
             self.hello = hello
-            switch owner?.connection(self, judge: hello) ?? .refusal("this node is shutting down") {
+            switch owner?.connection(self, validate: hello) ?? .refusal("this node is shutting down") {
             case .refusal(let reason): refuse(reason)
             case .welcome(let welcome):
                 var answer = context.channel.allocator.buffer(capacity: 256)
@@ -312,11 +337,11 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
         }
     }
 
-    private func enter(_ payload: ByteBuffer) {
+    private func receiveWelcome(_ payload: ByteBuffer) {
         var payload = payload
         do throws(HandshakeError) {
-            let welcome = try Welcome(from: &payload)
-            if let objection = owner?.connection(self, judge: welcome) {
+            let welcome = try HelloReply(from: &payload)
+            if let objection = owner?.connection(self, validate: welcome) {
                 return close(reason: "not the right node: \(objection)")
             }
             if let purpose = hello?.purpose { establish(welcome, purpose: purpose) }
@@ -325,23 +350,23 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
         }
     }
 
-    private func establish(_ welcome: Welcome, purpose: ConnectionPurpose) {
+    private func establish(_ welcome: HelloReply, purpose: ConnectionPurpose) {
         guard isReading, let context else { return }
         self.welcome = welcome
-        let isStranger = secured != nil && secured?.peer == nil
-        decoder.frameBytesMax = isStranger ? PeerHello.byteCountMax : limits.frameBytesMax(purpose)
+        let isAnonymous = secured != nil && secured?.peer == nil
+        decoder.frameBytesMax = isAnonymous ? PeerHello.byteCountMax : limits.frameBytesMax(purpose)
         establishedAt = .now()
         state = .established
-        context.channel.setMark(at: max(1, limits.queueBytesMax(purpose) / 2))
+        context.channel.setWatermark(at: max(1, limits.queueBytesMax(purpose) / 2))
         // Measure the round-trip time immediately, because it decides whether bulk data is compressed.
         if side == .dialled, purpose == .control { ping() }
         owner?.connectionEstablished(self)
     }
 
-    private func ponged(_ payload: ByteBuffer) {
+    private func receivePong(_ payload: ByteBuffer) {
         guard let sent = payload.getInteger(at: payload.readerIndex, as: UInt64.self) else { return }
         let now = NIODeadline.now().uptimeNanoseconds
         guard sent <= now else { return close(reason: "an unexpected pong") }
-        roundTrip = RoundTrip(previous: roundTrip, sampleNanoseconds: now - sent)
+        roundTrip = RoundTripEstimate(previous: roundTrip, sampleNanoseconds: now - sent)
     }
 }

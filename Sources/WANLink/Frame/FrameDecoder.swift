@@ -21,9 +21,9 @@ struct FrameDecoder {
 
     private var input = ByteBuffer()
     private var headerBytes = ByteBuffer()
-    private var partial: Partial?
+    private var partial: PartialFrame?
 
-    private struct Partial {
+    private struct PartialFrame {
         let header: FrameHeader
         var payload: ByteBuffer
         var checksum: UInt32
@@ -49,7 +49,7 @@ struct FrameDecoder {
         }
         var payload = ByteBuffer()
         payload.reserveCapacity(min(Int(header.length), FrameDecoder.reserveBytesMax))
-        partial = Partial(header: header, payload: payload, checksum: header.checksumSeed)
+        partial = PartialFrame(header: header, payload: payload, checksum: header.checksumSeed)
         return try continuePartial()
     }
 
@@ -84,5 +84,30 @@ struct FrameDecoder {
     private func finish(_ header: FrameHeader, _ payload: ByteBuffer, checksum: UInt32) throws(FrameError) -> Frame {
         guard checksum == header.checksum else { throw .checksum(type: header.type, length: header.length) }
         return Frame(type: header.type, payload: payload)
+    }
+}
+
+/// Why a frame from a peer could not be decoded. The connection is then closed.
+enum FrameError: Error, Equatable, CustomStringConvertible {
+    case truncatedHeader
+    case notOurProtocol(magic: UInt16)
+    case version(UInt8)
+    case unknownType(UInt8)
+    case unknownFlags(UInt8)
+    case tooLong(length: UInt32, frameBytesMax: Int)
+    case checksum(type: FrameType, length: UInt32)
+
+    var description: String {
+        switch self {
+        case .truncatedHeader: "a frame's header is cut short"
+        case .notOurProtocol(let magic):
+            "the bytes are not a frame of this protocol (they begin with 0x\(String(magic, radix: 16)))"
+        case .version(let version): "framing version \(version) is unknown; this release speaks \(FrameHeader.version)"
+        case .unknownType(let type): "frame type \(type) is unknown"
+        case .unknownFlags(let flags): "a frame has flags that were not agreed on (0x\(String(flags, radix: 16)))"
+        case .tooLong(let length, let frameBytesMax):
+            "a frame announces \(length) bytes, more than the \(frameBytesMax) allowed here"
+        case .checksum(let type, let length): "a \(type) frame of \(length) bytes fails its checksum"
+        }
     }
 }

@@ -5,7 +5,7 @@ import NIOCore
 enum FrameType: UInt8, CaseIterable, Sendable {
     /// The dialling side's first frame: a ``PeerHello``.
     case hello = 1
-    /// The accepting side's answer: a ``Welcome``.
+    /// The accepting side's answer: a ``HelloReply``.
     case welcome = 2
     /// Rejects a hello or a request, with the reason as UTF-8. The connection then closes.
     case refusal = 3

@@ -40,7 +40,7 @@ public struct LinkFeatures: OptionSet, Sendable, Hashable {
 }
 
 /// Identifies a bulk connection as one of the parallel streams of a session.
-struct BulkStream: Sendable, Equatable {
+struct BulkStreamID: Sendable, Equatable {
     /// The session id, chosen randomly by the sender after each disconnect.
     var session: UInt64
     /// The stream's zero-based index in its session.
@@ -69,7 +69,7 @@ public struct PeerHello: Sendable, Equatable {
     /// The member that the sender intended to reach.
     public var to: NodeNumber?
     /// The session and stream of a bulk connection; nil for other purposes.
-    var stream: BulkStream?
+    var stream: BulkStreamID?
     /// Where the connection comes from, `host:port`. Filled in by the receiver, not on the wire.
     public var remoteAddress = ""
     /// The sender's TLS certificate. Filled in by the receiver, not on the wire.
@@ -89,13 +89,13 @@ public struct PeerHello: Sendable, Equatable {
 
 }
 
-extension BulkStream {
+extension BulkStreamID {
     /// Reads the stream fields of a hello; nil if the sender's release predates bulk sessions.
     fileprivate init?(from buffer: inout ByteBuffer) throws(HandshakeError) {
         guard let (session, index, count) = buffer.readMultipleIntegers(as: (UInt64, UInt8, UInt8).self) else {
             return nil
         }
-        guard index < count, count <= BulkStream.countMax else {
+        guard index < count, count <= BulkStreamID.countMax else {
             throw .malformed("hello: stream \(index) of \(count)")
         }
         self.init(session: session, index: index, count: count)
@@ -125,6 +125,71 @@ extension PeerHello {
         self.to = try NodeNumber.onWire(to)
         self.clusterID = clusterID
         self.id = id
-        if self.purpose == .bulk { stream = try BulkStream(from: &buffer) }
+        if self.purpose == .bulk { stream = try BulkStreamID(from: &buffer) }
+    }
+}
+
+/// The handshake reply that accepts a ``PeerHello``.
+///
+/// Layout, in network order: protocol u16, features u64, number u16 (0 = none yet), node id as length u16 and UTF-8.
+/// Trailing bytes from later releases are ignored.
+struct HelloReply: Sendable, Equatable {
+    /// The highest protocol version that both sides support.
+    var protocolVersion: UInt16
+    /// The optional features that both sides support.
+    var features: LinkFeatures
+    var number: NodeNumber?
+    var id: String
+
+    func write(to buffer: inout ByteBuffer) {
+        buffer.writeMultipleIntegers(protocolVersion, features.rawValue, number?.rawValue ?? 0)
+        buffer.writeShortString(id)
+    }
+
+}
+
+extension HelloReply {
+    init(from buffer: inout ByteBuffer) throws(HandshakeError) {
+        guard let (version, features, number) = buffer.readMultipleIntegers(as: (UInt16, UInt64, UInt16).self),
+            let id = buffer.readShortString(), PeerHello.supportedProtocols.contains(version)
+        else { throw .malformed("welcome") }
+        self.protocolVersion = version
+        self.features = LinkFeatures(rawValue: features)
+        self.number = NodeNumber(rawValue: number)
+        self.id = id
+    }
+}
+
+/// Why a handshake could not be finished.
+enum HandshakeError: Error, Equatable, CustomStringConvertible {
+    case malformed(String)
+    case unknownPurpose(UInt8)
+    /// A frame type that is invalid in the connection's current state.
+    case unexpected(FrameType)
+    /// The peer refused the connection, with this reason.
+    case refused(String)
+
+    var description: String {
+        switch self {
+        case .malformed(let what): "a malformed \(what)"
+        case .unknownPurpose(let purpose): "connection purpose \(purpose) is unknown"
+        case .unexpected(let type): "unexpected \(type) frame"
+        case .refused(let reason): "refused: \(reason)"
+        }
+    }
+}
+
+extension ByteBuffer {
+    /// Writes a length u16 and the text as UTF-8, cut at 4,096 bytes.
+    mutating func writeShortString(_ text: String) {
+        let bytes = text.utf8.prefix(4_096)
+        writeInteger(UInt16(bytes.count))
+        writeBytes(bytes)
+    }
+
+    /// Reads a string with a u16 length prefix; nil if it is truncated. Invalid UTF-8 is repaired.
+    mutating func readShortString() -> String? {
+        guard let count = readInteger(as: UInt16.self) else { return nil }
+        return readString(length: Int(count))
     }
 }

@@ -21,9 +21,9 @@ final class Dialler: PeerConnectionOwner {
     private let logger: Logger
     private weak var owner: PeerLink?
     private var state = State.stopped
-    private var backoff = Backoff()
+    private var backoff = ReconnectBackoff()
     private var generator = SystemRandomNumberGenerator()
-    private var lastWord = RepeatedMessageFilter()
+    private var logFilter = RepeatedMessageFilter()
     /// Traffic totals of this dialler's closed connections.
     private(set) var pastBytesIn: UInt64 = 0
     private(set) var pastBytesOut: UInt64 = 0
@@ -43,14 +43,14 @@ final class Dialler: PeerConnectionOwner {
     }
 
     /// The current connection, if its handshake has completed.
-    var line: PeerConnection? {
+    var connection: PeerConnection? {
         switch state {
         case .up(let connection): connection
         case .stopped, .connecting, .waiting: nil
         }
     }
-    var bytesIn: UInt64 { pastBytesIn + (line?.bytesIn ?? 0) }
-    var bytesOut: UInt64 { pastBytesOut + (line?.bytesOut ?? 0) }
+    var bytesIn: UInt64 { pastBytesIn + (connection?.bytesIn ?? 0) }
+    var bytesOut: UInt64 { pastBytesOut + (connection?.bytesOut ?? 0) }
 
     /// Dials immediately, skipping any backoff, unless already connected or connecting.
     func dial() {
@@ -94,8 +94,9 @@ final class Dialler: PeerConnectionOwner {
 
     private func failed(_ reason: String) {
         lastFailure = reason
-        if lastWord.isNews(reason, now: .now()) {
-            logger.log(level: purpose == .control ? .warning : .debug, "no \(purpose) line to \(address): \(reason)")
+        if logFilter.shouldLog(reason, now: .now()) {
+            logger.log(
+                level: purpose == .control ? .warning : .debug, "no \(purpose) connection to \(address): \(reason)")
         }
         wait()
     }
@@ -109,7 +110,7 @@ final class Dialler: PeerConnectionOwner {
 
     // MARK: PeerConnectionOwner
 
-    func connection(_ connection: PeerConnection, judge welcome: Welcome) -> String? {
+    func connection(_ connection: PeerConnection, validate welcome: HelloReply) -> String? {
         owner?.objection(to: welcome, on: connection)
     }
 
@@ -117,8 +118,8 @@ final class Dialler: PeerConnectionOwner {
         guard connection === current else { return connection.abandon() }
         state = .up(connection)
         lastFailure = nil
-        lastWord = RepeatedMessageFilter()
-        logger.debug("\(purpose) line to member \(peer) at \(connection.remoteAddress) is up")
+        logFilter = RepeatedMessageFilter()
+        logger.debug("\(purpose) connection to member \(peer) at \(connection.remoteAddress) is up")
         owner?.diallerUp(self)
     }
 
@@ -137,9 +138,9 @@ final class Dialler: PeerConnectionOwner {
         guard let establishedAt = connection.establishedAt else { return failed(reason) }
         backoff.wasUp(for: .now() - establishedAt)
         lastFailure = reason
-        logger.debug("\(purpose) line to member \(peer) at \(connection.remoteAddress) is down: \(reason)")
+        logger.debug("\(purpose) connection to member \(peer) at \(connection.remoteAddress) is down: \(reason)")
         wait()
-        owner?.diallerDown(self, reason: "\(purpose) line: \(reason)")
+        owner?.diallerDown(self, reason: "\(purpose) connection: \(reason)")
     }
 }
 
@@ -148,7 +149,7 @@ struct RepeatedMessageFilter {
     private var reason: String?
     private var at: NIODeadline?
 
-    mutating func isNews(_ reason: String, now: NIODeadline) -> Bool {
+    mutating func shouldLog(_ reason: String, now: NIODeadline) -> Bool {
         if let at {
             if now - at < .seconds(1) { return false }
             if reason == self.reason, now - at < .minutes(1) { return false }
@@ -156,5 +157,33 @@ struct RepeatedMessageFilter {
         self.reason = reason
         self.at = now
         return true
+    }
+}
+
+/// Exponential reconnect backoff from 50 ms to 1 s, with jitter so that nodes do not redial in step. After a stable
+/// connection the first retry is immediate, to detect quickly that the peer's process has exited.
+struct ReconnectBackoff {
+    static let first: TimeAmount = .milliseconds(50)
+    static let longest: TimeAmount = .seconds(1)
+
+    private var failures = 0
+    private var wasUp = false
+
+    mutating func next(using generator: inout some RandomNumberGenerator) -> TimeAmount {
+        if wasUp {
+            wasUp = false
+            return .milliseconds(1)
+        }
+        let doubled = ReconnectBackoff.first.nanoseconds << min(failures, 5)
+        failures += 1
+        let whole = min(doubled, ReconnectBackoff.longest.nanoseconds)
+        return .nanoseconds(Int64.random(in: whole / 2...whole, using: &generator))
+    }
+
+    /// Resets the backoff if the connection lasted at least the longest delay.
+    mutating func wasUp(for time: TimeAmount) {
+        guard time >= ReconnectBackoff.longest else { return }
+        failures = 0
+        wasUp = true
     }
 }

@@ -14,7 +14,7 @@ final class PeerLink: BulkSenderOwner {
     /// Since when both the control connection and the bulk session have been usable.
     private(set) var connectedSince: NIODeadline?
     /// How many times the link has been established.
-    private(set) var connections = 0
+    private(set) var connectCount = 0
     /// Traffic totals of closed incoming connections from this peer.
     var pastIncoming: (bytesIn: UInt64, bytesOut: UInt64) = (0, 0)
 
@@ -40,16 +40,16 @@ final class PeerLink: BulkSenderOwner {
                 logger: configuration.logger, owner: self)
         }
         control = dialler(.control)
-        streams = (0..<min(max(configuration.streams, 1), BulkStream.countMax)).map { _ in dialler(.bulk) }
+        streams = (0..<min(max(configuration.streams, 1), BulkStreamID.countMax)).map { _ in dialler(.bulk) }
         bulk = BulkSender(configuration.bulkSettings, on: network.eventLoop, owner: self)
     }
 
     private var diallers: [Dialler] { (control.map { [$0] } ?? []) + streams }
-    var controlLine: PeerConnection? { control?.line }
+    var controlConnection: PeerConnection? { control?.connection }
     /// The established bulk connections.
-    var bulkLines: [PeerConnection] { streams.compactMap(\.line) }
+    var bulkConnections: [PeerConnection] { streams.compactMap(\.connection) }
     var isBulkUp: Bool { bulk?.isReady ?? false }
-    var lines: [PeerConnection] { diallers.compactMap(\.line) }
+    var connections: [PeerConnection] { diallers.compactMap(\.connection) }
     var bytesIn: UInt64 { diallers.reduce(pastIncoming.bytesIn) { $0 + $1.bytesIn } }
     var bytesOut: UInt64 { diallers.reduce(pastIncoming.bytesOut) { $0 + $1.bytesOut } }
     var lastFailure: String? { diallers.lazy.compactMap(\.lastFailure).first }
@@ -65,28 +65,28 @@ final class PeerLink: BulkSenderOwner {
     }
 
     func sendControl(_ payload: ByteBuffer) {
-        guard let line = controlLine else { return }
-        guard line.capacity > 0 else {
+        guard let connection = controlConnection else { return }
+        guard connection.capacity > 0 else {
             droppedControlFrames += 1
             return
         }
-        line.send(.control, [payload])
+        connection.send(.control, [payload])
     }
 
     // MARK: Dialler callbacks
 
     var security: LinkSecurity? { network?.security }
 
-    func objection(to welcome: Welcome, on connection: PeerConnection) -> String? {
+    func objection(to welcome: HelloReply, on connection: PeerConnection) -> String? {
         guard let secured = connection.secured, let network else { return nil }
-        return CertificateCheck.objection(
+        return PeerCertificateValidator.objection(
             to: welcome, certificate: secured.peer, wanted: network.delegate?.peerNetwork(network, idOf: peer))
     }
 
     func makeHello(_ dialler: Dialler) -> PeerHello? {
         guard let me = network?.identity else { return nil }
         let stream = streams.firstIndex { $0 === dialler }.map {
-            BulkStream(session: session, index: UInt8($0), count: UInt8(streams.count))
+            BulkStreamID(session: session, index: UInt8($0), count: UInt8(streams.count))
         }
         return PeerHello(
             purpose: dialler.purpose, clusterID: me.clusterID, number: me.number, id: me.id, to: peer, stream: stream)
@@ -94,12 +94,13 @@ final class PeerLink: BulkSenderOwner {
 
     func diallerUp(_ dialler: Dialler) {
         guard dialler.purpose == .bulk else { return connectIfUp() }
-        guard dialler.line?.welcome?.features.contains(.bulkSessions) == true else {
-            dialler.line?.close(reason: "the peer's release is too old for this node's bulk lines; upgrade it")
+        guard dialler.connection?.welcome?.features.contains(.bulkSessions) == true else {
+            dialler.connection?.close(
+                reason: "the peer's release is too old for this node's bulk connections; upgrade it")
             return
         }
-        let lines = bulkLines
-        if lines.count == streams.count { bulk?.open(lines) }
+        let connections = bulkConnections
+        if connections.count == streams.count { bulk?.open(connections) }
     }
 
     func dialler(_ dialler: Dialler, received frame: Frame) {
@@ -110,7 +111,7 @@ final class PeerLink: BulkSenderOwner {
 
     /// A dial failed because nothing listens at the peer's address. The dialler retries automatically.
     func diallerRefused(_ dialler: Dialler) {
-        guard lines.isEmpty, let network, !network.hasLines(from: peer) else { return }
+        guard connections.isEmpty, let network, !network.hasConnections(from: peer) else { return }
         network.delegate?.peerNetwork(network, processEnded: peer)
     }
 
@@ -133,9 +134,9 @@ final class PeerLink: BulkSenderOwner {
     }
 
     private func connectIfUp() {
-        guard controlLine != nil, isBulkUp, connectedSince == nil, let network else { return }
+        guard controlConnection != nil, isBulkUp, connectedSince == nil, let network else { return }
         connectedSince = .now()
-        connections += 1
+        connectCount += 1
         network.delegate?.peerNetwork(network, connected: peer)
         // The delegate may have closed the link in its `connected` callback.
         if connectedSince != nil { network.delegate?.peerNetwork(network, bulkWritable: peer) }
@@ -143,7 +144,7 @@ final class PeerLink: BulkSenderOwner {
 
     // MARK: BulkSenderOwner
 
-    var roundTripMin: TimeAmount? { controlLine?.roundTrip?.shortest }
+    var roundTripMin: TimeAmount? { controlConnection?.roundTrip?.shortest }
 
     func bulkReady() { connectIfUp() }
 
@@ -154,6 +155,67 @@ final class PeerLink: BulkSenderOwner {
 
     func bulkFailed(_ reason: String) {
         network?.configuration.logger.warning("the bulk session to member \(peer) is restarted: \(reason)")
-        streams.first?.line?.close(reason: reason)
+        streams.first?.connection?.close(reason: reason)
+    }
+}
+
+/// The status and counters of the connections to and from one peer.
+public struct LinkState: Sendable, Equatable {
+    /// Where the peer is dialled, `host:port`.
+    public var address: String
+    /// Whether the outgoing connections, on which this node sends, are up.
+    public var controlConnected: Bool
+    public var bulkConnected: Bool
+    /// Whether the incoming connections, on which this node receives, are up.
+    public var incomingControlConnected: Bool
+    public var incomingBulkConnected: Bool
+    /// Since when both outgoing connections, control and bulk, have been up.
+    public var connectedSince: NIODeadline?
+    /// The control connection's smoothed round-trip time; nil before the first pong.
+    public var roundTrip: Duration?
+    /// Total traffic on all connections with the peer, including keepalives and headers.
+    public var bytesIn: UInt64
+    public var bytesOut: UInt64
+    /// Bulk bytes accepted for sending but not yet written to a socket.
+    public var bulkQueuedBytes: Int
+    /// The remaining flow control credit for sending to the peer.
+    public var bulkCreditBytes: Int
+    /// Why the peer currently accepts no bulk data; empty if it does.
+    public var peerObstacle: String
+    /// Bulk bytes sent, before and after link compression.
+    public var bulk: BulkCounters
+    /// The zstd level in use; nil if the link does not compress.
+    public var compressionLevel: Int?
+    /// The TCP congestion control of the first bulk stream.
+    public var congestion: CongestionControl?
+    /// How many bulk connections there are.
+    public var streams: Int
+    /// How many times the link has been established.
+    public var connections: Int
+    public var droppedControlFrames: UInt64
+    /// The last error of a connection that is down; nil if all are up.
+    public var lastFailure: String?
+
+    init(_ link: PeerLink, incomingControl: PeerConnection?, incomingBulk: BulkReceiver?) {
+        let incoming = (incomingControl.map { [$0] } ?? []) + (incomingBulk?.connections ?? [])
+        address = link.address
+        controlConnected = link.controlConnection != nil
+        bulkConnected = link.isBulkUp
+        incomingControlConnected = incomingControl != nil
+        incomingBulkConnected = incomingBulk?.isConnected ?? false
+        connectedSince = link.connectedSince
+        roundTrip = link.controlConnection?.roundTrip?.duration
+        bytesIn = incoming.reduce(link.bytesIn) { $0 + $1.bytesIn }
+        bytesOut = incoming.reduce(link.bytesOut) { $0 + $1.bytesOut }
+        bulkQueuedBytes = link.bulk?.pendingBytes ?? 0
+        bulkCreditBytes = link.bulk?.credit.bytesLeft ?? 0
+        peerObstacle = link.bulk?.credit.obstacle ?? ""
+        bulk = link.bulk?.counters ?? BulkCounters()
+        compressionLevel = link.bulk?.compressionLevel
+        congestion = link.bulkConnections.first?.congestion
+        streams = link.bulkConnections.count
+        connections = link.connectCount
+        droppedControlFrames = link.droppedControlFrames
+        lastFailure = link.lastFailure
     }
 }

@@ -15,7 +15,7 @@ extension PeerNetwork {
         /// The limit on queued bulk bytes per peer. Further payloads are refused.
         public var bulkQueueBytesMax = 4 << 20
         /// The limit on unsent bytes per bulk connection.
-        public var bulkLineBytesMax = 256 << 10
+        public var bulkConnectionBytesMax = 256 << 10
         /// The flow control window: how many bulk bytes from one peer may be in flight or unprocessed.
         public var windowBytes = 16 << 20
         /// The number of parallel bulk connections per peer.
@@ -27,7 +27,7 @@ extension PeerNetwork {
         public var compressFromRoundTrip: Duration = .milliseconds(1)
         /// The TCP congestion control algorithm for all connections; nil keeps the system default.
         public var congestion: String?
-        public var payloads: any BulkPayloads = OpaquePayloads()
+        public var payloads: any BulkPayloads = PassthroughPayloadConverter()
         /// The limit on incoming connections, including those still in the handshake.
         public var acceptedConnectionsMax = 512
         /// The limit on tunnels to this node's database. They do not count towards `acceptedConnectionsMax`.
@@ -47,9 +47,9 @@ extension PeerNetwork {
 
         var bulkSettings: BulkSender.Settings {
             BulkSender.Settings(
-                compresses: compresses, farFrom: TimeAmount(compressFromRoundTrip), payloads: payloads,
+                compresses: compresses, compressFromRoundTrip: TimeAmount(compressFromRoundTrip), payloads: payloads,
                 queueBytesMax: bulkQueueBytesMax,
-                lineBytesMax: bulkLineBytesMax)
+                connectionBytesMax: bulkConnectionBytesMax)
         }
 
         var limits: PeerConnection.Limits {
@@ -57,7 +57,7 @@ extension PeerNetwork {
                 timeout: TimeAmount(timeout), controlFrameBytesMax: controlFrameBytesMax,
                 // The extra MiB allows for the frame header and for incompressible data.
                 bulkFrameBytesMax: bulkFrameBytesMax + (1 << 20), controlQueueBytesMax: controlQueueBytesMax,
-                bulkLineBytesMax: bulkLineBytesMax, congestion: congestion)
+                bulkConnectionBytesMax: bulkConnectionBytesMax, congestion: congestion)
         }
     }
 }

@@ -1,4 +1,5 @@
 import ClusterCore
+import FoundationEssentials
 import Logging
 import NIOCore
 import NIOPosix
@@ -27,8 +28,8 @@ public final class PeerNetwork: BulkReceiverOwner, @unchecked Sendable {
     var security: LinkSecurity?
     public var isSecured: Bool { configuration.security != nil }
     var allowsEnrolment = false
-    var tunnelTurns = TunnelRateLimit()
-    private lazy var listener = Listener(network: self)
+    var tunnelRateLimit = TunnelRateLimit()
+    private lazy var listener = PeerListener(network: self)
 
     private init(
         _ configuration: Configuration, identity: PeerIdentity?, on eventLoop: any EventLoop,
@@ -171,7 +172,7 @@ public final class PeerNetwork: BulkReceiverOwner, @unchecked Sendable {
         guard heldBytes != bulkHeldBytes || obstacle != bulkObstacle else { return }
         bulkHeldBytes = heldBytes
         bulkObstacle = obstacle
-        listener.tellCredit()
+        listener.sendCredit()
     }
 
     /// The status of the link to `peer`; nil if it is not a peer.
@@ -179,7 +180,7 @@ public final class PeerNetwork: BulkReceiverOwner, @unchecked Sendable {
         eventLoop.assertInEventLoop()
         guard let link = links[peer] else { return nil }
         return LinkState(
-            link, incomingControl: listener.controlLine(from: peer), incomingBulk: listener.receiver(from: peer))
+            link, incomingControl: listener.controlConnection(from: peer), incomingBulk: listener.receiver(from: peer))
     }
 
     // MARK: Requests
@@ -241,14 +242,14 @@ public final class PeerNetwork: BulkReceiverOwner, @unchecked Sendable {
 
     /// All open connections that use TLS.
     var secureConnections: [PeerConnection] {
-        (listener.connections + links.values.flatMap(\.lines)).filter { $0.secured != nil }
+        (listener.connections + links.values.flatMap(\.connections)).filter { $0.secured != nil }
     }
 
     var acceptedCount: Int { listener.connections.count }
 
     /// Whether a connection is open that `peer` has dialled.
-    func hasLines(from peer: NodeNumber) -> Bool {
-        listener.controlLine(from: peer) != nil || listener.receiver(from: peer)?.isConnected == true
+    func hasConnections(from peer: NodeNumber) -> Bool {
+        listener.controlConnection(from: peer) != nil || listener.receiver(from: peer)?.isConnected == true
     }
 
     /// The address at which `peer` is dialled; nil for an unknown peer or an invalid address.
@@ -265,11 +266,82 @@ public final class PeerNetwork: BulkReceiverOwner, @unchecked Sendable {
     }
 
     /// Skips the reconnect backoff for a peer that has just connected to this node.
-    func peerIsBack(_ peer: NodeNumber) { links[peer]?.dial() }
+    func redialNow(_ peer: NodeNumber) { links[peer]?.dial() }
 
     /// Adds the traffic of a closed incoming connection to its link's totals.
-    func addPast(_ connection: PeerConnection, from peer: NodeNumber) {
+    func addTraffic(_ connection: PeerConnection, from peer: NodeNumber) {
         links[peer]?.pastIncoming.bytesIn += connection.bytesIn
         links[peer]?.pastIncoming.bytesOut += connection.bytesOut
+    }
+}
+
+extension PeerNetwork {
+    /// Connects to a member's database through that member's agent, on a connection to its peer port. May be called from any
+    /// thread; the channel belongs to `eventLoop`.
+    ///
+    /// - Parameters:
+    ///   - purpose: `.tunnel` for the database itself, `.copy` for a copy of it, `.api` for the member's HTTP API.
+    ///   - initializer: adds the handlers that talk to the database, before anything is read.
+    ///   - opened: called on `eventLoop`, before the database's first bytes, with the address that the database sees.
+    /// - Returns: the channel, or a ``PeerNetworkError``.
+    public func openTunnel(
+        to peer: NodeNumber, on eventLoop: any EventLoop, for purpose: ConnectionPurpose = .tunnel,
+        initializer: @escaping @Sendable (any Channel) -> EventLoopFuture<Void>,
+        opened: @escaping @Sendable (_ channel: any Channel, _ address: String) -> Void
+    ) -> EventLoopFuture<any Channel> {
+        self.eventLoop.flatSubmit { self.tunnelRoute(to: peer, purpose) }.hop(to: eventLoop).flatMap { route in
+            let promise = eventLoop.makePromise(of: (any Channel).self)
+            DialledTunnel(route, promise: promise, opened: opened).start(on: eventLoop, initializer: initializer)
+            return promise.futureResult
+        }
+    }
+
+    private func tunnelRoute(to peer: NodeNumber, _ purpose: ConnectionPurpose) -> EventLoopFuture<TunnelRoute> {
+        func fail(_ reason: String) -> EventLoopFuture<TunnelRoute> {
+            eventLoop.makeFailedFuture(PeerNetworkError(.cannotConnect, reason))
+        }
+        guard let me = identity, let address = peerAddress(of: peer) else {
+            return fail("member \(peer) is not known here")
+        }
+        guard let wait = tunnelRateLimit.take(peer.rawValue, now: .now()) else {
+            return fail("too many tunnels to member \(peer) are being opened")
+        }
+        let route = TunnelRoute(
+            address: address,
+            hello: PeerHello(purpose: purpose, clusterID: me.clusterID, number: me.number, id: me.id, to: peer),
+            limits: configuration.limits, security: security,
+            wantedID: delegate?.peerNetwork(self, idOf: peer))
+        guard wait > .zero else { return eventLoop.makeSucceededFuture(route) }
+        return eventLoop.scheduleTask(in: wait) { route }.futureResult
+    }
+}
+
+extension PeerNetwork {
+    /// Replaces the certificates for new connections, and closes connections whose peer is no longer trusted. Call it
+    /// on the event loop.
+    ///
+    /// - Parameter allowsEnrolment: Whether callers without a certificate may request one.
+    public func setSecurity(_ security: LinkSecurity, allowsEnrolment: Bool, now: Date = Date()) {
+        eventLoop.assertInEventLoop()
+        let hasLostAuthority = self.security.map(security.trustsAll) != true
+        self.security = security
+        self.allowsEnrolment = allowsEnrolment
+        for connection in secureConnections where hasLostAuthority {
+            guard let certificate = connection.secured?.peer, !security.stillTrusts(certificate) else { continue }
+            connection.close(reason: "its certificate's CA is no longer trusted")
+        }
+        closeExpired(now: now)
+    }
+
+    /// Closes connections whose peer certificate has expired or is rejected by `objection`. Call it on the event loop.
+    public func closeExpired(now: Date = Date(), objection: (CertificateDetails) -> String? = { _ in nil }) {
+        eventLoop.assertInEventLoop()
+        guard security != nil else { return }
+        for connection in secureConnections {
+            guard let certificate = connection.secured?.peer,
+                let reason = certificate.validityProblem(at: now)?.message ?? objection(certificate)
+            else { continue }
+            connection.close(reason: reason)
+        }
     }
 }

@@ -17,7 +17,7 @@ public enum RaftMessageError: Error, Hashable, CustomStringConvertible {
         case .unknownVersion(let version): "message version \(version) is not known: the peer runs a newer release"
         case .unknownKind(let kind): "message kind \(kind) is not known"
         case .unknownValue(let field, let value): "\(field) can't be \(value)"
-        case .outOfRange(let field, let value): "\(field) \(value) is beyond any that can be"
+        case .outOfRange(let field, let value): "\(field) \(value) is out of range"
         case .tooManyBatches(let count): "\(count) batches are more than a message may carry"
         case .trailingBytes(let count): "\(count) bytes follow the message"
         }
@@ -38,7 +38,7 @@ public enum RaftMessageCodec {
     }
 
     /// A decoded Raft message and the encoded batches attached to it.
-    public struct Decoded: Sendable {
+    public struct DecodedMessage: Sendable {
         /// The message. In an append, `batches` is empty until the receiver parses the attached batches.
         public var message: RaftMessage
         public var batches: [ByteBuffer]
@@ -137,7 +137,7 @@ public enum RaftMessageCodec {
 
     // MARK: Reading
 
-    public static func decode(_ payload: ByteBuffer) throws(RaftMessageError) -> Decoded {
+    public static func decode(_ payload: ByteBuffer) throws(RaftMessageError) -> DecodedMessage {
         var buffer = payload
         let version = try buffer.byte("version")
         guard version == Self.version else { throw .unknownVersion(version) }
@@ -179,7 +179,7 @@ public enum RaftMessageCodec {
         case .timeoutNow: message = .timeoutNow(TimeoutNow(term: try buffer.term()))
         }
         guard buffer.readableBytes == 0 else { throw .trailingBytes(buffer.readableBytes) }
-        return Decoded(message: message, batches: batches)
+        return DecodedMessage(message: message, batches: batches)
     }
 }
 

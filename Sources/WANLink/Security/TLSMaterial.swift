@@ -98,3 +98,65 @@ public struct TLSMaterial: Sendable {
     /// When the last trusted CA expires.
     public var authoritiesEnd: Date { authorities.map(\.notAfter).max() ?? .distantPast }
 }
+
+/// Parses PEM certificates and keys, with errors that an operator can act on.
+enum PEM {
+    /// The size limit for PEM input, far above any real certificate file.
+    static let bytesMax = 1 << 20
+
+    static func certificates(_ text: String) throws(SecurityError) -> [Certificate] {
+        guard text.utf8.count <= bytesMax else {
+            throw SecurityError(.malformed, "it is longer than \(bytesMax) bytes")
+        }
+        let certificates: [Certificate]
+        do { certificates = try Certificate.all(inPEM: text) } catch {
+            throw SecurityError(.malformed, "it has no certificate that can be read (\(error))")
+        }
+        guard !certificates.isEmpty else {
+            throw SecurityError(
+                .malformed, "it holds no certificate (BEGIN CERTIFICATE)", remedy: Certificate.conversionAdvice)
+        }
+        return certificates
+    }
+
+    static func privateKey(_ text: String) throws(SecurityError) -> PrivateKey {
+        guard text.utf8.count <= bytesMax else {
+            throw SecurityError(.malformed, "it is longer than \(bytesMax) bytes")
+        }
+        guard text.contains("PRIVATE KEY-----") else {
+            throw SecurityError(.malformed, "it holds no private key (BEGIN PRIVATE KEY)")
+        }
+        do { return try PrivateKey(pem: text) } catch {
+            throw SecurityError(.malformed, "it holds no private key that can be read (\(error))")
+        }
+    }
+}
+
+/// Why a certificate, a key or a token cannot be used: what is wrong, and what to do about it.
+public struct SecurityError: Error, Sendable, Equatable, CustomStringConvertible {
+    public enum Code: Sendable, Hashable {
+        /// The certificate or key cannot be parsed or used.
+        case malformed
+        case keyMismatch
+        case foreignAuthority
+        case notAnAuthority
+        case expired
+        case notYetValid
+        case wrongName
+        case badRequest
+        case badToken
+    }
+
+    public var code: Code
+    public var message: String
+    /// Advice for the operator; empty if there is none.
+    public var remedy: String
+
+    public init(_ code: Code, _ message: String, remedy: String = "") {
+        self.code = code
+        self.message = message
+        self.remedy = remedy
+    }
+
+    public var description: String { remedy.isEmpty ? message : "\(message); \(remedy)" }
+}

@@ -1,5 +1,4 @@
 import Channels
-import ClusterCore
 import NIOCore
 import NIOPosix
 
@@ -8,16 +7,16 @@ import NIOPosix
 ///
 /// All state is confined to the event loop.
 final class AcceptedTunnel {
-    let line: PeerConnection
+    let connection: PeerConnection
     private weak var server: TunnelServer?
     private var database: (any Channel)?
-    private var isOver = false
+    private var isClosed = false
     /// Why reading from each side is paused: backpressure from the other side, or pacing.
-    private var held: [TunnelEnd.Side: Set<Hold>] = [:]
-    private enum Hold { case full, turn }
+    private var held: [TunnelEnd.Side: Set<PauseReason>] = [:]
+    private enum PauseReason { case full, paced }
 
-    init(_ line: PeerConnection, server: TunnelServer) {
-        self.line = line
+    init(_ connection: PeerConnection, server: TunnelServer) {
+        self.connection = connection
         self.server = server
     }
 
@@ -33,15 +32,15 @@ final class AcceptedTunnel {
         case .database(let address):
             connecting = (bootstrap.connect(host: address.host, port: address.port), "database", "\(address)")
         case .socketFile(let path): connecting = (bootstrap.connect(unixDomainSocketPath: path), "API", path)
-        case .refused(let reason): return line.refuse(reason)
+        case .refused(let reason): return connection.refuse(reason)
         }
         connecting.future.assumeIsolated().whenComplete { [self] result in
             switch result {
             case .success(let channel): connected(channel)
             case .failure(let error):
-                guard !isOver else { return }
+                guard !isClosed else { return }
                 server?.cannotReach("the \(connecting.what) at \(connecting.place)", "\(error)")
-                line.refuse("its \(connecting.what) can't be reached: \(error)")
+                connection.refuse("its \(connecting.what) can't be reached: \(error)")
             }
         }
     }
@@ -54,59 +53,59 @@ final class AcceptedTunnel {
             .withConnectedSocket(socket).assumeIsolated().whenComplete { [self] result in
                 switch result {
                 case .success(let channel): connected(channel)
-                case .failure(let error): line.refuse("the copy cannot be sent: \(error)")
+                case .failure(let error): connection.refuse("the copy cannot be sent: \(error)")
                 }
             }
     }
 
     private func connected(_ channel: any Channel) {
-        guard !isOver else { return channel.close(promise: nil) }
+        guard !isClosed else { return channel.close(promise: nil) }
         do {
             try channel.pipeline.syncOperations.addHandlers(ReadsBetweenFlushes(), TunnelDatabaseHandler(self))
-        } catch { return line.refuse("its database closed the connection at once") }
+        } catch { return connection.refuse("its database closed the connection at once") }
         database = channel
-        channel.readTunnelPieces()
-        line.send(.opened, [ByteBuffer(string: channel.localAddress?.ipAddress ?? "")])
+        channel.limitReadsForTunnel()
+        connection.send(.opened, [ByteBuffer(string: channel.localAddress?.ipAddress ?? "")])
         channel.setReading(true)
     }
 
     // MARK: Relaying
 
     func fromPeer(_ bytes: ByteBuffer) {
-        guard let database else { return line.close(reason: "data before the tunnel was open") }
+        guard let database else { return connection.close(reason: "data before the tunnel was open") }
         database.writeAndFlush(bytes, promise: nil)
         if !database.isWritable { hold(.peer, .full) }
         read(.peer, bytes.readableBytes)
     }
 
     func fromDatabase(_ bytes: ByteBuffer) {
-        guard !isOver else { return }
-        line.send(.data, [bytes])
-        if !line.isWritable { hold(.database, .full) }
+        guard !isClosed else { return }
+        connection.send(.data, [bytes])
+        if !connection.isWritable { hold(.database, .full) }
         read(.database, bytes.readableBytes)
     }
 
     private func read(_ side: TunnelEnd.Side, _ bytes: Int) {
-        let end = TunnelEnd(line: ObjectIdentifier(line), side: side)
-        if server?.mayGoOn(end, after: bytes) == false { hold(side, .turn) }
+        let end = TunnelEnd(connection: ObjectIdentifier(connection), side: side)
+        if server?.mayContinue(end, after: bytes) == false { hold(side, .paced) }
     }
 
-    func resume(_ side: TunnelEnd.Side) { release(side, .turn) }
-    func lineWritable() { release(.database, .full) }
+    func resume(_ side: TunnelEnd.Side) { release(side, .paced) }
+    func peerWritable() { release(.database, .full) }
     func databaseWritable() { if database?.isWritable == true { release(.peer, .full) } }
 
-    private func hold(_ side: TunnelEnd.Side, _ why: Hold) {
+    private func hold(_ side: TunnelEnd.Side, _ why: PauseReason) {
         if held[side, default: []].insert(why).inserted { setReading(side, false) }
     }
 
-    private func release(_ side: TunnelEnd.Side, _ why: Hold) {
+    private func release(_ side: TunnelEnd.Side, _ why: PauseReason) {
         guard held[side]?.remove(why) != nil, held[side]?.isEmpty == true else { return }
         setReading(side, true)
     }
 
     private func setReading(_ side: TunnelEnd.Side, _ reads: Bool) {
         switch side {
-        case .peer: line.setReading(reads)
+        case .peer: connection.setReading(reads)
         case .database: database?.setReading(reads)
         }
     }
@@ -115,14 +114,14 @@ final class AcceptedTunnel {
 
     /// Closes the tunnel after the database disconnected, once its last bytes have been sent.
     func databaseEnded() {
-        guard !isOver else { return }
-        isOver = true
+        guard !isClosed else { return }
+        isClosed = true
         database = nil
-        line.sendLast(.data, ByteBuffer(), reason: "the database closed it")
+        connection.sendLast(.data, ByteBuffer(), reason: "the database closed it")
     }
 
-    func lineClosed() {
-        isOver = true
+    func peerClosed() {
+        isClosed = true
         database?.close(promise: nil)
         database = nil
     }

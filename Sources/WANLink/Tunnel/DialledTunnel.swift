@@ -1,7 +1,4 @@
-import Channels
-import ClusterCore
 import NIOCore
-import NIOPosix
 
 /// The client side of a tunnel: a channel handler that presents a peer connection to later handlers as a direct
 /// connection to that peer's database.
@@ -13,13 +10,13 @@ final class DialledTunnel: ChannelDuplexHandler, PeerConnectionOwner {
     typealias OutboundIn = ByteBuffer
     typealias OutboundOut = Never
 
-    private enum State { case greeting, open, over }
+    private enum State { case handshaking, open, closed }
 
     private let route: TunnelRoute
     private let opened: (any Channel, String) -> Void
     private let promise: EventLoopPromise<any Channel>
-    private var state = State.greeting
-    private var line: PeerConnection?
+    private var state = State.handshaking
+    private var connection: PeerConnection?
     private var context: ChannelHandlerContext?
     private var unflushed: [ByteBuffer] = []
     private var unflushedBytes = 0
@@ -33,10 +30,11 @@ final class DialledTunnel: ChannelDuplexHandler, PeerConnectionOwner {
 
     /// - Parameter initializer: adds the handlers that talk to the database.
     func start(on eventLoop: any EventLoop, initializer: @escaping (any Channel) -> EventLoopFuture<Void>) {
-        let line = PeerConnection(dialling: route.hello, limits: route.limits, owner: self)
-        self.line = line
+        let connection = PeerConnection(dialling: route.hello, limits: route.limits, owner: self)
+        self.connection = connection
         TCPConnector.connect(
-            line, to: route.address, on: eventLoop, timeout: min(TunnelLimits.connectTimeout, route.limits.timeout),
+            connection, to: route.address, on: eventLoop,
+            timeout: min(TunnelLimits.connectTimeout, route.limits.timeout),
             protect: route.security?.protect(dialled:for:),
             extend: { [self] channel in
                 try channel.pipeline.syncOperations.addHandler(self)
@@ -46,9 +44,9 @@ final class DialledTunnel: ChannelDuplexHandler, PeerConnectionOwner {
     }
 
     private func fail(_ reason: String) {
-        guard state != .over else { return }
+        guard state != .closed else { return }
         let wasOpen = state == .open
-        state = .over
+        state = .closed
         unflushed = []
         guard wasOpen else { return promise.fail(PeerNetworkError(.cannotConnect, reason)) }
         context?.fireErrorCaught(PeerNetworkError(.connectionLost, reason))
@@ -59,7 +57,7 @@ final class DialledTunnel: ChannelDuplexHandler, PeerConnectionOwner {
     func handlerAdded(context: ChannelHandlerContext) { self.context = context }
     func handlerRemoved(context: ChannelHandlerContext) {
         self.context = nil
-        line = nil
+        connection = nil
     }
 
     func write(context: ChannelHandlerContext, data: NIOAny, promise: EventLoopPromise<Void>?) {
@@ -67,8 +65,8 @@ final class DialledTunnel: ChannelDuplexHandler, PeerConnectionOwner {
         unflushedBytes += bytes.readableBytes
         unflushed.append(bytes)
         promise?.succeed()
-        if state == .greeting, unflushedBytes > TunnelLimits.frameBytesMax {
-            line?.close(reason: "too much was said before the tunnel was open")
+        if state == .handshaking, unflushedBytes > TunnelLimits.frameBytesMax {
+            connection?.close(reason: "too much data was sent before the tunnel was open")
         } else if state == .open, unflushedBytes >= TunnelLimits.frameBytesMax {
             send()
         }
@@ -95,36 +93,36 @@ final class DialledTunnel: ChannelDuplexHandler, PeerConnectionOwner {
                 frame.append(piece)
                 frameBytes += piece.readableBytes
                 guard frameBytes == TunnelLimits.frameBytesMax else { continue }
-                line?.send(.data, frame)
+                connection?.send(.data, frame)
                 (frame, frameBytes) = ([], 0)
             }
         }
-        if frameBytes > 0 { line?.send(.data, frame) }
+        if frameBytes > 0 { connection?.send(.data, frame) }
     }
 
     // MARK: PeerConnectionOwner
 
-    func connection(_ connection: PeerConnection, judge welcome: Welcome) -> String? {
+    func connection(_ connection: PeerConnection, validate welcome: HelloReply) -> String? {
         guard welcome.features.contains(.tunnels) else { return "its release does not support tunnels; upgrade it" }
         guard let secured = connection.secured else { return nil }
-        return CertificateCheck.objection(to: welcome, certificate: secured.peer, wanted: route.wantedID)
+        return PeerCertificateValidator.objection(to: welcome, certificate: secured.peer, wanted: route.wantedID)
     }
 
     /// Shrinks the read buffers: a peer connection's default is too large for thousands of tunnels.
-    func connectionEstablished(_ connection: PeerConnection) { connection.readTunnelPieces() }
+    func connectionEstablished(_ connection: PeerConnection) { connection.limitReadsForTunnel() }
 
     func connection(_ connection: PeerConnection, received frame: Frame) {
         guard let context else { return }
         switch (state, frame.type) {
-        case (.greeting, .opened):
+        case (.handshaking, .opened):
             state = .open
             opened(context.channel, String(buffer: frame.payload))
             promise.succeed(context.channel)
             send()
         case (.open, .data):
             if frame.payload.readableBytes > 0 { context.fireChannelRead(wrapInboundOut(frame.payload)) }
-        case (.greeting, _), (.open, _): connection.close(reason: "a \(frame.type) frame where none may come")
-        case (.over, _): break
+        case (.handshaking, _), (.open, _): connection.close(reason: "unexpected \(frame.type) frame")
+        case (.closed, _): break
         }
     }
 

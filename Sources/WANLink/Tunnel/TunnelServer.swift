@@ -2,7 +2,6 @@ import Channels
 import ClusterCore
 import Logging
 import NIOCore
-import NIOPosix
 
 /// Manages the incoming tunnels, each of which pairs a member's connection with a local one.
 ///
@@ -12,7 +11,7 @@ final class TunnelServer {
     private let logger: Logger
     private var tunnels: [ObjectIdentifier: AcceptedTunnel] = [:]
     private var limiter: LogLimiter
-    private var pacing = TunnelPacing<TunnelEnd>(
+    private var pacing = TunnelReadScheduler<TunnelEnd>(
         sliceBytesMax: TunnelLimits.sliceBytesMax, readBytesMax: TunnelLimits.readBytesMax)
     private var isSliceRunning = false
 
@@ -24,33 +23,39 @@ final class TunnelServer {
 
     var count: Int { tunnels.count }
 
-    func open(_ line: PeerConnection, to target: TunnelTarget) { add(line).start(target, on: eventLoop) }
+    func open(_ connection: PeerConnection, to target: TunnelTarget) { add(connection).start(target, on: eventLoop) }
 
-    func open(_ line: PeerConnection, copy: CopyStream) {
+    func open(_ connection: PeerConnection, copy: CopyStream) {
         switch copy {
-        case .socket(let descriptor): add(line).start(socket: descriptor, on: eventLoop)
-        case .refused(let reason): line.refuse(reason)
+        case .socket(let descriptor): add(connection).start(socket: descriptor, on: eventLoop)
+        case .refused(let reason): connection.refuse(reason)
         }
     }
 
-    private func add(_ line: PeerConnection) -> AcceptedTunnel {
-        let tunnel = AcceptedTunnel(line, server: self)
-        tunnels[ObjectIdentifier(line)] = tunnel
-        line.readTunnelPieces()
+    private func add(_ connection: PeerConnection) -> AcceptedTunnel {
+        let tunnel = AcceptedTunnel(connection, server: self)
+        tunnels[ObjectIdentifier(connection)] = tunnel
+        connection.limitReadsForTunnel()
         return tunnel
     }
 
-    func received(_ bytes: ByteBuffer, on line: PeerConnection) { tunnels[ObjectIdentifier(line)]?.fromPeer(bytes) }
-    func lineWritable(_ line: PeerConnection) { tunnels[ObjectIdentifier(line)]?.lineWritable() }
-    func lineClosed(_ line: PeerConnection) {
-        guard let tunnel = tunnels.removeValue(forKey: ObjectIdentifier(line)) else { return }
-        for side in TunnelEnd.Side.allCases { pacing.forget(TunnelEnd(line: ObjectIdentifier(line), side: side)) }
-        tunnel.lineClosed()
+    func received(_ bytes: ByteBuffer, on connection: PeerConnection) {
+        tunnels[ObjectIdentifier(connection)]?.fromPeer(bytes)
+    }
+    func peerWritable(_ connection: PeerConnection) { tunnels[ObjectIdentifier(connection)]?.peerWritable() }
+    func peerClosed(_ connection: PeerConnection) {
+        guard let tunnel = tunnels.removeValue(forKey: ObjectIdentifier(connection)) else { return }
+        for side in TunnelEnd.Side.allCases {
+            pacing.forget(TunnelEnd(connection: ObjectIdentifier(connection), side: side))
+        }
+        tunnel.peerClosed()
     }
 
     /// Closes the tunnels of a removed member.
     func drop(_ peer: NodeNumber, reason: String) {
-        for tunnel in tunnels.values where tunnel.line.hello?.number == peer { tunnel.line.close(reason: reason) }
+        for tunnel in tunnels.values where tunnel.connection.hello?.number == peer {
+            tunnel.connection.close(reason: reason)
+        }
     }
 
     func cannotReach(_ place: String, _ reason: String) {
@@ -61,10 +66,10 @@ final class TunnelServer {
 
     /// Charges a read to the tunnels' budget. If it returns false, that side must pause until
     /// ``AcceptedTunnel/resume(_:)``.
-    func mayGoOn(_ end: TunnelEnd, after bytes: Int) -> Bool {
-        let mayGoOn = pacing.mayGoOn(end, after: bytes)
+    func mayContinue(_ end: TunnelEnd, after bytes: Int) -> Bool {
+        let mayContinue = pacing.mayContinue(end, after: bytes)
         runSlices()
-        return mayGoOn
+        return mayContinue
     }
 
     private func runSlices() {
@@ -73,7 +78,7 @@ final class TunnelServer {
         eventLoop.assumeIsolated().scheduleTask(in: TunnelLimits.slice) { [weak self] in
             guard let self else { return }
             self.isSliceRunning = false
-            for end in self.pacing.nextSlice() { self.tunnels[end.line]?.resume(end.side) }
+            for end in self.pacing.nextSlice() { self.tunnels[end.connection]?.resume(end.side) }
             self.runSlices()
         }
     }
@@ -82,7 +87,7 @@ final class TunnelServer {
 /// One side of one tunnel.
 struct TunnelEnd: Hashable {
     enum Side: CaseIterable { case peer, database }
-    var line: ObjectIdentifier
+    var connection: ObjectIdentifier
     var side: Side
 }
 
@@ -100,4 +105,64 @@ public enum CopyStream: Sendable, Equatable {
     case socket(CInt)
     /// The copy is refused. Both sides log the reason.
     case refused(String)
+}
+
+/// Limits the tunnels' share of the event loop to a byte budget per time slice. Readers over the budget wait in FIFO
+/// order for a later slice. Has no I/O and no clock.
+struct TunnelReadScheduler<ID: Hashable> {
+    let sliceBytesMax: Int
+    /// The budget assumed for each paused reader when deciding how many to resume.
+    let readBytesMax: Int
+    private(set) var leftBytes: Int
+    private var queue: CircularBuffer<ID> = []
+    private var isWaiting: Set<ID> = []
+
+    init(sliceBytesMax: Int, readBytesMax: Int) {
+        self.sliceBytesMax = sliceBytesMax
+        self.readBytesMax = readBytesMax
+        leftBytes = sliceBytesMax
+    }
+
+    var isIdle: Bool { leftBytes == sliceBytesMax && queue.isEmpty }
+
+    /// Charges a read to the current time slice.
+    ///
+    /// - Returns: Whether the reader may continue. If not, a later ``nextSlice()`` returns its id.
+    mutating func mayContinue(_ id: ID, after bytes: Int) -> Bool {
+        leftBytes -= bytes
+        guard leftBytes <= 0 else { return true }
+        if isWaiting.insert(id).inserted { queue.append(id) }
+        return false
+    }
+
+    mutating func forget(_ id: ID) {
+        if isWaiting.remove(id) != nil { queue.removeAll { $0 == id } }
+    }
+
+    /// Starts a new time slice and returns the paused readers that its budget can resume.
+    mutating func nextSlice() -> [ID] {
+        // Bytes read over the previous slice's budget are charged to this one.
+        leftBytes = min(sliceBytesMax, leftBytes + sliceBytesMax)
+        let room = max(0, leftBytes) / readBytesMax
+        let released = Array(queue.prefix(room))
+        queue.removeFirst(released.count)
+        isWaiting.subtract(released)
+        return released
+    }
+}
+
+/// Limits the rate at which tunnels to each member are opened.
+struct TunnelRateLimit {
+    private var fullAt: [UInt16: NIODeadline] = [:]
+    private static let interval = TimeAmount.nanoseconds(1_000_000_000 / TunnelLimits.opensPerSecond)
+
+    /// Reserves a slot for opening a tunnel and returns the delay until then; nil if that exceeds the timeout.
+    mutating func take(_ member: UInt16, now: NIODeadline) -> TimeAmount? {
+        let earliest = now - Self.interval * Int(TunnelLimits.opensAtOnce)
+        let next = max(fullAt[member] ?? earliest, earliest)
+        let wait = max(.zero, next - now)
+        guard wait <= TunnelLimits.turnTimeout else { return nil }
+        fullAt[member] = next + Self.interval
+        return wait
+    }
 }

@@ -32,7 +32,7 @@ import Testing
     }
 
     /// Opens a log of these bytes and returns the last entry and whether something was cut.
-    private func recover(_ bytes: [UInt8], committed: LSN = .zero) throws(WALError) -> Recovery {
+    private func recover(_ bytes: [UInt8], committed: LSN = .zero) throws(WALError) -> RecoveryReport {
         let disk = SimulatedDisk()
         disk.put(SimulatedLog.path(1), bytes)
         let log = try SimulatedLog(disk, committed: committed)
@@ -116,7 +116,7 @@ import Testing
             segment: "00000000000000000001.wal", offset: UInt64(layout.offsets[2]), lsn: LSN(6), committed: LSN(6),
             reason: "the payload's checksum is wrong")
         #expect(throws: error) { try recover(bytes, committed: LSN(6)) }
-        #expect(error.description.contains("joins its cluster anew"))
+        #expect(error.description.contains("rejoins its cluster"))
         #expect(try recover(bytes, committed: LSN(5)).last == LSN(5))
     }
 

@@ -10,7 +10,7 @@ struct LogCheck {
     let model: LogModel
     let comment: Comment
 
-    func recovery(_ recovery: Recovery) throws {
+    func recovery(_ recovery: RecoveryReport) throws {
         #expect(recovery.base == model.base.position.lsn, comment)
         #expect(recovery.baseTerm == model.base.position.term, comment)
         #expect(recovery.last == model.last, comment)

@@ -143,7 +143,7 @@ struct ModelRun {
         guard let log else { return }
         let through = model.items.randomElement(using: &random)?.lsn ?? .zero
         let before = model
-        let purged: Log.Purged
+        let purged: Log.PurgeResult
         do {
             purged = try log.purge(through: through, olderThan: .max)
         } catch {
@@ -216,7 +216,7 @@ extension ModelRun {
     }
 
     /// Sets the model to what was found, if it may be so.
-    private mutating func adopt(_ recovery: Recovery, after failure: InFlight) {
+    private mutating func adopt(_ recovery: RecoveryReport, after failure: InFlight) {
         switch failure {
         case .prefix(let whole, let atLeast):
             #expect(recovery.last >= atLeast, comment)

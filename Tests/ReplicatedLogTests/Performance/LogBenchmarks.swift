@@ -28,7 +28,7 @@ struct LogBenchmarks {
 
     private func log(
         _ directory: String, _ options: Log.Options = Log.Options(), _ notices: Notices = Notices()
-    ) throws -> (Log, Recovery, Notices) {
+    ) throws -> (Log, RecoveryReport, Notices) {
         let (log, recovery) = try Log.open(
             directory: directory, options: options, committed: .zero, logger: quiet, onDurable: notices.receive)
         return (log, recovery, notices)
@@ -134,7 +134,7 @@ struct LogBenchmarks {
             clusterName: "c", clusterID: "c", nodeID: "n", number: NodeNumber(1),
             clusterSecret: [UInt8](repeating: 1, count: 32))
         let file = MetadataFile(disk: PosixDisk(), directory: directory.path)
-        let mark = CommittedMark(disk: PosixDisk(), directory: directory.path)
+        let mark = CommitIndexFile(disk: PosixDisk(), directory: directory.path)
         var durable: [Duration] = []
         var relaxed: [Duration] = []
         for number in UInt64(1)...1000 {

@@ -20,7 +20,7 @@ struct SimulatedLog {
 
     let disk: SimulatedDisk
     let log: Log
-    let recovery: Recovery
+    let recovery: RecoveryReport
     let notices: Notices
 
     init(

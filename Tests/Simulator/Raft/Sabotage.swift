@@ -12,16 +12,16 @@ enum Sabotage: String, CaseIterable, Sendable {
     case skipsConsistencyCheck
     /// Votes, and lets others know, before the vote is on disk.
     case sendsBeforePersisting
-    /// Loses the log that it had confirmed when it restarts, and goes on as the same member.
+    /// Loses acknowledged entries in a restart, and continues as the same member.
     case restartsWithoutLog
     /// Does not notice that writes failed.
     case ignoresFailedWrites
-    /// Confirms writes while the clients of the leader before may still trust that one.
+    /// Acknowledges writes while the previous leader's lease may still be valid.
     case ignoresOldLease
-    /// After a crash in the middle of beginning its log anew, goes on with whatever is there.
+    /// Continues with a half-reset log after a crash during baseline installation.
     case forgetsInstalling
 
-    /// Where to look first: the seed that found it when this was written.
+    /// A seed known to detect this sabotage, which is tried first.
     var likelySeed: UInt64 {
         switch self {
         case .acknowledgesBeforeSync, .restartsWithoutLog, .ignoresFailedWrites: 1

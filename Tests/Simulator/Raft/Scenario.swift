@@ -1,6 +1,7 @@
 import ClusterCore
 
-/// The circumstances of one run, all of them drawn from its seed.
+/// The parameters of one run, all derived from its seed. It has many stored properties because it is a flat record of
+/// independent settings.
 struct Scenario {
     let seed: UInt64
     var steps: Int
@@ -15,18 +16,18 @@ struct Scenario {
     var network = SimulatedNetwork.Conditions()
     var syncMin = millisecond / 5
     var syncSpread = 3 * millisecond
-    /// Of 1,000 syncs: those that take up to half a second.
+    /// How many of 1,000 syncs take up to half a second.
     var slowSyncsPerMille: UInt64 = 0
 
     /// Mean time between two faults.
     var faultInterval = 400 * millisecond
-    /// Of 100,000 boundaries between two effects: those at which the node crashes.
+    /// Crashes per 100,000 boundaries between two effects.
     var crashesPer100kEffects: UInt64 = 0
     var partitions = true
     var asymmetricPartitions = true
     var clockJumps = false
     var changesMembership = false
-    /// The learners are at another site, and somebody wants the votes there, or back, again and again.
+    /// Whether the learners are at a second site, with the votes repeatedly moved there and back.
     private(set) var movesVotes = false
     /// Whether databases are replaced by copies at any time.
     var rebuilds = true
@@ -35,15 +36,15 @@ struct Scenario {
     var transfers = true
     /// Hosts lose their disks, one at a time, and come back as new members.
     var losesDisks = false
-    /// Of 1,000 faults: writes that fail.
+    /// How many of 1,000 faults are failed writes.
     var diskErrorsPerMille: UInt64 = 0
     var trims = false
-    /// With every fault two nodes campaign at once, and who crashes is back within milliseconds.
+    /// Whether each fault makes two nodes campaign at once, and crashed nodes restart within milliseconds.
     var hasRivals = false
     /// Appends that a link takes before it makes its node wait.
     var window = 8
     var batchesPerAppend = 4
-    /// Of 100 appends: those whose batches are read from disk first.
+    /// The percentage of appends whose batches are read from disk.
     var slowReadsPercent: UInt64 = 0
     var proposalInterval = 6 * millisecond
     /// Entries that clients leave uncommitted before they wait.

@@ -10,32 +10,32 @@ final class SimulatedNode {
     private static let logger = Logger(label: "simulation") { _ in SwiftLogNoOpLogHandler() }
 
     let index: Int
-    /// Changes when it joins again without its log.
+    /// The member number, which changes when the node rejoins without its log.
     var number: NodeNumber
     var disk = SimulatedDisk()
     var clock: SimulatedClock
     var seed: UInt64
 
-    /// nil while it is down, or waits to be let in.
+    /// The running log; nil while the node is down or waiting to join.
     private(set) var replica: ReplicatedLog?
     var raft: Raft? { replica?.raft }
     /// What the log holds.
     var log = MirroredLog()
-    /// All up to here was on its disk when it was last looked at.
+    /// The last LSN that was durable at the latest check.
     var durable = LSN.zero
-    /// Counts the starts; what was meant for an earlier life is dropped.
+    /// Counts process starts, so that events for an earlier process are dropped.
     var life = 0
     /// Committed batches are compared with the ledger up to here.
     var checked = LSN.zero
     var isPaused = false
-    /// It leads since another leader asked it to.
+    /// Whether the node became leader through a leadership transfer.
     var wasHandedTheLead = false
     var isSyncing = false
     /// Durability reports come in the order of the syncs.
     var lastReport: UInt64 = 0
     /// Peers to which an append waits for the link or the disk.
     var waitingLinks: Set<NodeNumber> = []
-    /// The log with which it asks to be let in.
+    /// The log id in the node's join request.
     var joiningWith: LogID?
     /// What the metadata says, and what it said before it was last written.
     private var metadata: (now: LogMetadata?, before: LogMetadata?)
@@ -91,7 +91,7 @@ final class SimulatedNode {
         replica = nil
     }
 
-    /// It has an empty log and a number of its own.
+    /// Gives the admitted node an empty log and its member number.
     func begin(as number: NodeNumber) {
         self.number = number
         joiningWith = nil

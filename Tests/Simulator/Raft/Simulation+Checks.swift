@@ -59,7 +59,7 @@ extension Simulation {
         guard let raft = nodes[index].raft, raft.role == .leader else { return }
         let voters = raft.membership.voters
         let holders = voters.filter { member in
-            // A log that is lost had it when it said so, and its vote is gone with it.
+            // A lost log counts for the entries that it acknowledged; its vote was lost with it.
             guard let node = node(member.number) else { return true }
             return node.durable >= position.lsn && node.log.holds(position)
         }
@@ -69,8 +69,8 @@ extension Simulation {
         }
     }
 
-    /// A leader tells its clients what is committed, as soon as it may. Whoever still trusts another leader must not read there what is
-    /// older. Clocks that jump, and leaders that handed over by plan, are no part of that promise.
+    /// Checks that no read under a leader's lease misses a write that another leader acknowledged. Clock jumps and
+    /// planned transfers are outside this guarantee.
     func confirm(_ index: Int) throws {
         let node = nodes[index]
         guard let raft = node.raft, raft.role == .leader, raft.noOpCommitted, raft.committed > confirmed else { return }

@@ -2,7 +2,7 @@ import ClusterCore
 import DiskSimulation
 import ReplicatedLog
 
-/// What befalls the cluster, and what its operators do.
+/// Injected faults and operator actions.
 extension Simulation {
     func fault() throws {
         if isHealing { return }
@@ -32,7 +32,7 @@ extension Simulation {
         if chance.below(2) == 0 { try loseDisk() }
     }
 
-    /// Where lines were cut there are new ones.
+    /// Healed links use new connections.
     private func resetLines() throws {
         for node in nodes.indices where nodes[node].replica != nil {
             for peer in nodes where peer.index != node { try handle(.lineReset(to: peer.number), at: node) }
@@ -94,7 +94,7 @@ extension Simulation {
         node.joiningWith = LogID(chance.next())
     }
 
-    /// A node without a log asks to be let in, as the agent does.
+    /// A node without a log sends a join request, as the agent does.
     func join(_ index: Int) throws {
         let node = nodes[index]
         guard let log = node.joiningWith else { return }
@@ -242,7 +242,7 @@ extension Simulation {
 
     // MARK: Retention and provisioning
 
-    /// Some node lets go of the front of its log.
+    /// A node purges a prefix of its log.
     private func trim() throws {
         guard let node = nodes.randomElement(using: &chance), let replica = node.replica, replica.failure == nil else {
             return
@@ -257,7 +257,7 @@ extension Simulation {
         try handle(.trimmed(through: replica.entries.first.previous), at: node.index)
     }
 
-    /// The node gets a copy of the database of some other that has more.
+    /// Provisions a node with a database copy from a member that is further ahead.
     func provision(_ index: Int) throws {
         let node = nodes[index]
         let sources = nodes.filter {

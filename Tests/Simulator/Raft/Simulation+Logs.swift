@@ -3,7 +3,8 @@ import DiskSimulation
 import NIOCore
 import ReplicatedLog
 
-/// What the agent does around a node's ``ReplicatedLog``: it passes on what that says, writes when it is asked to, and reports.
+/// The agent's work around a node's ``ReplicatedLog``: sending its messages, running its writes and reporting their
+/// results.
 extension Simulation {
     func handle(_ event: RaftEvent, at index: Int) throws {
         let node = nodes[index]
@@ -66,7 +67,7 @@ extension Simulation {
         try databases?.raftMoved(index)
     }
 
-    /// Takes in what the node's log holds now, and tells the ledger of new batches.
+    /// Records the node's current log, and adds new batches to the ledger.
     private func readLog(_ index: Int) throws {
         let node = nodes[index]
         guard let replica = node.replica else { return }
@@ -85,7 +86,7 @@ extension Simulation {
         let id: Int
         if let known = ledger.number(of: batch) {
             id = known
-            // That one is to be found out by its consequences.
+            // This sabotage must be detected through its consequences.
             if scenario.sabotage != .skipsConsistencyCheck {
                 try ledger.stored(batch, id, after: node.log.end, by: index)
             }
@@ -146,7 +147,7 @@ extension Simulation {
         while let notice = log.writeHere(bytesMax: .max) { report(notice, at: index) }
     }
 
-    /// The disk's thread tells the node's, a moment later.
+    /// The durability notice reaches the node's thread after a short delay.
     private func report(_ notice: DurableNotice, at index: Int) {
         let node = nodes[index]
         node.lastReport = max(node.lastReport, time + chance.below(millisecond / 5))
@@ -158,7 +159,7 @@ extension Simulation {
         report(DurableNotice(result: .success(log.last), generation: log.generation), at: index)
     }
 
-    /// The agent fences its database and ends; nobody else hears anything of it until then.
+    /// After a log failure the agent sends nothing, fences its database and exits.
     func diskFailed(_ index: Int, _ life: Int) {
         counts.failedDisks += 1
         trace?.note(time, index, "its disk has failed")

@@ -1,6 +1,6 @@
 import ClusterCore
 
-/// After the faults: the cluster must come to itself.
+/// Checks that the cluster recovers once the faults stop.
 extension Simulation {
     /// Heals everything; then one leader has to be found, new entries be committed, and every member hold them.
     func recover() throws {
@@ -10,7 +10,7 @@ extension Simulation {
         for node in nodes {
             if node.replica == nil { try start(node.index) }
             node.isPaused = false
-            // With databases, their database roles say who may.
+            // With simulated databases, their state machines decide which nodes may lead.
             if databases == nil { try handle(.mayLead(true), at: node.index) }
         }
         let goal = ledger.committedEnd.lsn + 20
@@ -26,7 +26,7 @@ extension Simulation {
         throw Violation("liveness: no recovery within 30 s: \(story)")
     }
 
-    /// What was to be provisioned may have crashed before it was.
+    /// A node may have crashed before its provisioning completed.
     private func provisionAgain() {
         for peer in leaders.flatMap({ nodes[$0].raft?.peers ?? [] }) where peer.state == .needsProvision {
             guard let other = node(peer.peer) else { continue }

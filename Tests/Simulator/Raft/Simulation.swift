@@ -19,7 +19,7 @@ final class Simulation {
         case join(Int, life: Int)
         case resume(Int, life: Int)
         case provision(Int, life: Int)
-        /// The node hears that another's process has ended, or takes it for ended.
+        /// A node detects, rightly or wrongly, that a peer's process has exited.
         case processEnded(Int, life: Int, NodeNumber)
         case propose
         case fault
@@ -30,11 +30,11 @@ final class Simulation {
         let from: NodeNumber
         let to: NodeNumber
         let message: RaftMessage
-        /// Of an append.
+        /// The batches attached to an append.
         let batches: [Batch]
     }
 
-    /// What happened, to see that a run did meet what it was to survive.
+    /// Event counts that show whether a run exercised the faults it should survive.
     struct Counts {
         var steps = 0
         var elections = 0
@@ -48,9 +48,9 @@ final class Simulation {
         var caretakers = 0
         var failedDisks = 0
         var lostDisks = 0
-        /// Batches that came from a neighbour.
+        /// Batches forwarded by a standby site's feeder.
         var passedOn = 0
-        /// Leaders that had to wait until the one before was trusted no more.
+        /// Leaders that had to wait for their predecessor's lease to expire.
         var waits = 0
     }
 
@@ -59,7 +59,7 @@ final class Simulation {
     var time: UInt64 = 0
     var queue = EventQueue<Event>()
     var nodes: [SimulatedNode]
-    /// Where the members are, by their numbers. A number that was replaced leads nowhere.
+    /// Maps member numbers to simulated hosts. A replaced number has no host.
     var places: [NodeNumber: Int] = [:]
     var network: SimulatedNetwork
     var ledger = BatchLedger()
@@ -69,7 +69,7 @@ final class Simulation {
     /// No more faults: the cluster has to recover.
     var isHealing = false
     var trace: Trace?
-    /// What is beside the agents, if that is simulated too.
+    /// The simulated databases, if the scenario has any.
     weak var databases: DatabaseWorld?
     /// The transactions of the batch that is being proposed.
     var proposed: [Int] = []
@@ -199,7 +199,7 @@ final class Simulation {
         if let node, node.replica != nil, node.isPaused { return queue.add(.arrival(slot), at: time + millisecond) }
         envelopes[slot] = nil
         freeEnvelopes.append(slot)
-        // Connections belong to a number: what another log of this host sent, or was to get, ends with it.
+        // Connections belong to a member number, so messages from or to a host's previous log are dropped.
         guard let node, node.replica != nil, places[envelope.from] != nil else { return }
         try receive(tampered(envelope, at: node), envelope.batches, from: envelope.from, at: node.index)
     }

@@ -87,7 +87,7 @@ import Testing
         #if os(Linux)
             // Reno is in every kernel and allowed to everyone.
             let (one, two) = try await pair { $0.congestion = "reno" }
-            #expect(try await state(one).congestion == Congestion(name: "reno", refusal: nil))
+            #expect(try await state(one).congestion == CongestionControl(name: "reno", refusal: nil))
             try await one.close()
             try await two.close()
         #endif

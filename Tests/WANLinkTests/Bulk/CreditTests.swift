@@ -9,8 +9,8 @@ import Testing
     private static func told(_ message: CreditMessage?) throws -> CreditMessage { try #require(message) }
 
     @Test func creditReturnsAsBulkIsTaken() throws {
-        var grant = CreditGrant(windowBytes: 1_000)
-        var account = CreditAccount()
+        var grant = ReceiverCredit(windowBytes: 1_000)
+        var account = SenderCredit()
         #expect(!account.hasRoom)
         account.receive(try Self.told(grant.next(heldBytes: 0, obstacle: nil, isFirst: true)))
         #expect(account.bytesLeft == 1_000)
@@ -27,14 +27,14 @@ import Testing
     }
 
     @Test func oneFrameMayOverdrawAndTheNextMayNot() throws {
-        var grant = CreditGrant(windowBytes: 1_000)
+        var grant = ReceiverCredit(windowBytes: 1_000)
         _ = grant.next(heldBytes: 0, obstacle: nil, isFirst: true)
         try grant.receive(cost: 5_000)
         #expect(throws: BulkError.overdrawn(cost: 5_001, limit: 1_000)) { try grant.receive(cost: 1) }
     }
 
     @Test func smallStepsAreNotTold() {
-        var grant = CreditGrant(windowBytes: 800)
+        var grant = ReceiverCredit(windowBytes: 800)
         _ = grant.next(heldBytes: 0, obstacle: nil, isFirst: true)
         grant.take(cost: 99)
         #expect(grant.next(heldBytes: 0, obstacle: nil) == nil)
@@ -43,7 +43,7 @@ import Testing
     }
 
     @Test func anObstacleIsToldAndItsEndToo() {
-        var grant = CreditGrant(windowBytes: 800)
+        var grant = ReceiverCredit(windowBytes: 800)
         let first = grant.next(heldBytes: 0, obstacle: "disk full", isFirst: true)
         #expect(first == CreditMessage(limit: 0, obstacle: "disk full"))
         #expect(grant.next(heldBytes: 0, obstacle: "disk full") == nil)
@@ -55,8 +55,8 @@ import Testing
     @Test(arguments: Fuzz.seeds(100)) func neitherSideEverHoldsMoreThanTheWindowAndOneFrame(seed: UInt64) throws {
         var random = SplitMix64(seed: seed)
         let window = Int.random(in: 1...10_000, using: &random)
-        var grant = CreditGrant(windowBytes: window)
-        var account = CreditAccount()
+        var grant = ReceiverCredit(windowBytes: window)
+        var account = SenderCredit()
         account.receive(try Self.told(grant.next(heldBytes: 0, obstacle: nil, isFirst: true)))
         var (onLine, waiting, held, largest): ([Int], [Int], Int, Int) = ([], [], 0, 0)
         var sent = 0

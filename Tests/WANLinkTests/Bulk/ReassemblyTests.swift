@@ -15,7 +15,7 @@ import Testing
         let streams = Int.random(in: 1...8, using: &random)
         var queues = [[UInt64]](repeating: [], count: streams)
         for sequence in 0..<500 { queues[Int.random(in: 0..<streams, using: &random)].append(UInt64(sequence)) }
-        var reassembly = Reassembly()
+        var reassembly = FrameReorderBuffer()
         var out: [UInt64] = []
         while let stream = queues.indices.filter({ !queues[$0].isEmpty }).randomElement(using: &random) {
             for ready in try reassembly.insert(Self.frame(queues[stream].removeFirst())) { out.append(ready.sequence) }
@@ -25,7 +25,7 @@ import Testing
     }
 
     @Test func aGapHoldsBackWhatFollows() throws {
-        var reassembly = Reassembly()
+        var reassembly = FrameReorderBuffer()
         #expect(try reassembly.insert(Self.frame(1)).isEmpty)
         #expect(try reassembly.insert(Self.frame(2)).isEmpty)
         #expect(reassembly.waitingBytes == 20)
@@ -33,7 +33,7 @@ import Testing
     }
 
     @Test func doubledAndFarFramesAreRefused() throws {
-        var reassembly = Reassembly()
+        var reassembly = FrameReorderBuffer()
         _ = try reassembly.insert(Self.frame(0))
         #expect(throws: BulkError.outOfOrder(sequence: 0, expected: 1)) { try reassembly.insert(Self.frame(0)) }
         _ = try reassembly.insert(Self.frame(2))

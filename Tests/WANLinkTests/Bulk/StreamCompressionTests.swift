@@ -94,7 +94,8 @@ import Testing
         let piece = try StreamCompressor().compress([content], level: 1)
         let frame = BulkFrame(
             sequence: 0, form: .zstd, cost: piece.readableBytes, rawBytes: content.readableBytes, content: piece)
-        let job = DecompressionJob(frame: frame, decompressor: try StreamDecompressor(), content: OpaquePayloads())
+        let job = DecompressionJob(
+            frame: frame, decompressor: try StreamDecompressor(), content: PassthroughPayloadConverter())
         do throws(BulkError) { _ = try job.run() } catch { #expect(!error.description.isEmpty) }
     }
 }

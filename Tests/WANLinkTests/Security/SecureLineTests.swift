@@ -157,6 +157,6 @@ import Testing
         let caller = try await TestNode.start(2)
         try await expectRefusal(
             host: host, caller: caller,
-            hostSays: "does not speak TLS", callerSays: "no control line to 127.0.0.1")
+            hostSays: "does not speak TLS", callerSays: "no control connection to 127.0.0.1")
     }
 }

@@ -4,15 +4,15 @@ import Testing
 @testable import WANLink
 
 @Suite struct TunnelPacingTests {
-    private func pacing() -> TunnelPacing<Int> { TunnelPacing(sliceBytesMax: 100, readBytesMax: 10) }
+    private func pacing() -> TunnelReadScheduler<Int> { TunnelReadScheduler(sliceBytesMax: 100, readBytesMax: 10) }
 
     @Test func aSliceIsSharedInOrder() {
         var pacing = pacing()
         #expect(pacing.isIdle)
-        let first = (0..<9).map { pacing.mayGoOn($0, after: 10) }
+        let first = (0..<9).map { pacing.mayContinue($0, after: 10) }
         #expect(first.allSatisfy { $0 })
         // The share is used up: this one and all later ones wait, each once.
-        let later = (9..<40).map { pacing.mayGoOn($0, after: 10) } + [pacing.mayGoOn(9, after: 0)]
+        let later = (9..<40).map { pacing.mayContinue($0, after: 10) } + [pacing.mayContinue(9, after: 0)]
         #expect(!later.contains(true))
         // What was read beyond is paid back first.
         var released: [Int] = []
@@ -29,7 +29,7 @@ import Testing
 
     @Test func whoIsGoneDoesNotWait() {
         var pacing = pacing()
-        for id in 0..<4 { _ = pacing.mayGoOn(id, after: 100) }
+        for id in 0..<4 { _ = pacing.mayContinue(id, after: 100) }
         pacing.forget(2)
         var released: [Int] = []
         for _ in 0..<10 { released += pacing.nextSlice() }
@@ -47,7 +47,7 @@ import Testing
             while !readers.isEmpty {
                 let id = readers.removeFirst()
                 reads[id] += 1
-                if pacing.mayGoOn(id, after: 10) { readers.append(id) }
+                if pacing.mayContinue(id, after: 10) { readers.append(id) }
             }
             readers = pacing.nextSlice()
         }

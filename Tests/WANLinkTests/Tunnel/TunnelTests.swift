@@ -201,7 +201,7 @@ import Testing
         var hello = PeerHello(purpose: .tunnel, clusterID: "c1", number: NodeNumber(2), id: "node-2", to: nil)
         hello.features = [.bulkSessions, .zstd]
         let me = PeerIdentity(clusterID: "c1", number: NodeNumber(1), id: "node-1")
-        guard case .refusal = HelloCheck.judge(hello, me: me) else {
+        guard case .refusal = HelloValidator.validate(hello, me: me) else {
             Issue.record("a caller without the feature was welcomed")
             return
         }

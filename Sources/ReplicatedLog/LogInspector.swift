@@ -1,0 +1,116 @@
+import ClusterCore
+import Cryptography
+import NIOCore
+
+/// Reads a log's files without opening the log: nothing is repaired, locked or written, so it works beside a running agent and on
+/// damaged files.
+public struct LogInspector {
+    private let store: SegmentStore
+    private static let windowBytes = 1 << 20
+
+    /// The result of inspecting one segment file.
+    public struct Segment: Sendable {
+        public var path: String
+        public var first: LSN
+        public var fileBytes: UInt64
+        public var batches = 0
+        public var entries = 0
+        /// The LSN of the segment's last readable entry; nil if it has none.
+        public var last: LSN?
+        /// The file offset at which the segment's last valid batch ends.
+        public var usedBytes: UInt64 = 0
+        /// Describes the corruption that stopped the scan; nil if the segment is intact.
+        public var damage: String?
+    }
+
+    /// - Parameter cipher: The keys to read an encrypted log with.
+    public init(directory: String, cipher: LogCipher? = nil) {
+        var options = WALOptions()
+        options.cipher = cipher
+        store = SegmentStore(disk: PosixDisk(), directory: directory, options: options)
+    }
+
+    /// Reads every segment, verifying headers and payload checksums.
+    /// - Parameter visit: called for each batch in order.
+    public func inspect(_ visit: (Segment, Batch) -> Void = { _, _ in }) throws(WALError) -> [Segment] {
+        try store.list().map { first throws(WALError) in try inspect(first, visit) }
+    }
+
+    /// Which segments a key usage scan reads completely. A segment written by an earlier release may use several keys.
+    public enum Depth { case firstTransactions, newestSegment, allSegments }
+
+    /// How many segments need each master key. Nil stands for transactions that are not encrypted.
+    public func keyUsage(_ depth: Depth) throws(WALError) -> [KeyID?: Int] {
+        var usage: [KeyID?: Int] = [:]
+        let firsts = try store.list()
+        for first in firsts {
+            let readsAll = depth == .allSegments || (depth == .newestSegment && first == firsts.last)
+            do throws(WALError) {
+                for key in try keys(of: first, readsAll: readsAll) { usage[key, default: 0] += 1 }
+            } catch {
+                // A running agent may have purged the segment.
+                if try store.list().contains(first) { throw error }
+            }
+        }
+        return usage
+    }
+
+    private func keys(of first: LSN, readsAll: Bool) throws(WALError) -> Set<KeyID?> {
+        let file = try store.open(first)
+        let size = try file.size()
+        let start = SegmentHeader.headerBytes(firstBlock: try file.read(at: 0, length: SegmentHeader.blockBytes))
+        var scanner = BatchScanner(file, from: UInt64(start), to: size, windowBytes: 64 << 10, cipher: nil)
+        var keys: Set<KeyID?> = []
+        while let batch = try scanner.nextWithRows() {
+            if batch.header.encryption == .segmentKey { return keys.union([batch.keyID]) }
+            guard readsAll else { break }
+            keys.insert(batch.keyID)
+        }
+        return keys
+    }
+
+    private func inspect(_ first: LSN, _ visit: (Segment, Batch) -> Void) throws(WALError) -> Segment {
+        let file = try store.open(first)
+        let size = try file.size()
+        var segment = Segment(path: store.path(first), first: first, fileBytes: size)
+        let bytes = try SegmentHeader.bytes(in: file)
+        do throws(SegmentHeader.DecodingFailure) {
+            let header = try SegmentHeader(reading: bytes)
+            scan(file, from: UInt64(header.headerBytes), size: size, &segment, visit)
+        } catch { segment.damage = "\(error)" }
+        return segment
+    }
+
+    private func scan(
+        _ file: any DiskFile, from start: UInt64, size: UInt64, _ segment: inout Segment,
+        _ visit: (Segment, Batch) -> Void
+    ) {
+        var scanner = BatchScanner(
+            file, from: start, to: size, windowBytes: Self.windowBytes, cipher: store.options.cipher)
+        do throws(WALError) {
+            while let batch = try scanner.next() {
+                segment.batches += 1
+                segment.entries += batch.count
+                segment.last = batch.last
+                segment.usedBytes = scanner.offset
+                visit(segment, batch)
+            }
+        } catch .io(let operation, _, let errno) {
+            segment.damage = "\(operation): errno \(errno)"
+        } catch .invalidBatch(let fault) {
+            // A segment ends with reserved zeros or a trailer, neither of which is a batch.
+            if !endsHere(file, at: scanner.offset, size: size) {
+                segment.damage = "at offset \(scanner.offset): \(fault)"
+            }
+        } catch {
+            segment.damage = "\(error)"
+        }
+    }
+
+    private func endsHere(_ file: any DiskFile, at offset: UInt64, size: UInt64) -> Bool {
+        do throws(WALError) {
+            let start = try file.read(at: offset, length: min(8, Int(size - offset)))
+            return start.readableBytesView.prefix(4) != [0x57, 0x53, 0x42, 0x31]
+        } catch { return false }
+    }
+}
