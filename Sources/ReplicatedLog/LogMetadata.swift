@@ -1,6 +1,7 @@
 import ClusterCore
 import Foundation
 import NIOCore
+import Synchronization
 
 /// Which node of which cluster a log belongs to.
 public struct Identity: Hashable, Sendable, Codable {
@@ -20,18 +21,19 @@ public struct Identity: Hashable, Sendable, Codable {
     }
 }
 
-/// What a log must never forget beside its entries. Without it the entries are worth nothing: the node cannot know what it has
-/// promised, and counts as one that lost its log.
+/// The state that a log persists besides its entries. Without it a node cannot know how it voted, and is treated as
+/// having lost its log.
 public struct LogMetadata: Hashable, Sendable, Codable {
     public var log: LogID
     public var identity: Identity
-    /// Term and vote.
+    /// Raft's current term and vote.
     public var hardState: HardState
-    /// The newest committed membership of which this log holds, or held, the entry. It counts when the entry was purged.
+    /// The newest committed membership that reached this log. Used once its entry has been purged.
     public var membership: MembershipRecord?
-    /// The newest membership that other members told this node, ahead of its own entries.
+    /// The newest membership received from other members, which may be ahead of the local log.
     public var told: MembershipRecord?
-    /// Set while the log is being replaced. A log that is opened in this state begins at the baseline, whatever is there.
+    /// Set while a baseline is being installed. Opening the log in this state discards its segments and restarts at the
+    /// baseline.
     public var installing: Baseline?
 
     public init(
@@ -65,27 +67,23 @@ package struct MetadataFile: Sendable {
 
     var path: String { directory + "/" + Self.name }
 
-    /// Nil when there is none.
+    /// Reads the metadata; nil if the file does not exist.
     package func load() throws(WALError) -> LogMetadata? {
         let bytes: ByteBuffer
-        do throws(DiskError) {
-            guard try disk.list(directory).contains(Self.name) else { return nil }
-            let file = try disk.open(path, creating: false)
-            bytes = try file.read(at: 0, length: min(Int(try file.size()), Self.bytesMax))
-        } catch { throw WALError(error) }
+        guard try disk.list(directory).contains(Self.name) else { return nil }
+        let file = try disk.open(path, creating: false)
+        bytes = try file.read(at: 0, length: min(Int(try file.size()), Self.bytesMax))
         return try decode(bytes)
     }
 
-    /// Durable on return.
+    /// Replaces the metadata file atomically. Durable on return.
     package func save(_ metadata: LogMetadata) throws(WALError) {
         let bytes = try encode(metadata)
-        do throws(DiskError) {
-            let file = try disk.open(path + Self.unfinished, creating: true)
-            try file.write([bytes], at: 0)
-            try file.syncAll()
-            try disk.rename(path + Self.unfinished, to: path)
-            try disk.syncDirectory(directory)
-        } catch { throw WALError(error) }
+        let file = try disk.open(path + Self.unfinished, creating: true)
+        try file.write([bytes], at: 0)
+        try file.syncAll()
+        try disk.rename(path + Self.unfinished, to: path)
+        try disk.syncDirectory(directory)
     }
 
     private func encode(_ metadata: LogMetadata) throws(WALError) -> ByteBuffer {
@@ -105,7 +103,7 @@ package struct MetadataFile: Sendable {
         guard let end = bytes.readableBytesView.firstIndex(of: UInt8(ascii: "\n")),
             let head = body.readString(length: end - bytes.readerIndex)?.split(separator: " "), head.count == 2,
             head[0].hasPrefix("wolfscale-log-")
-        else { throw .badMetadata(path: path, reason: "it does not begin as such a file does") }
+        else { throw .badMetadata(path: path, reason: "its first line is not a metadata header") }
         guard head[0] == Self.format else { throw .badMetadata(path: path, reason: "a newer release wrote it") }
         body.moveReaderIndex(forwardBy: 1)
         guard UInt32(head[1], radix: 16) == body.checksum(at: body.readerIndex, length: body.readableBytes) else {
@@ -117,9 +115,9 @@ package struct MetadataFile: Sendable {
     }
 }
 
-/// A lower bound of the commit index, so that recovery knows which entries must be there. Written now and then without a sync: one
-/// that is old, torn or gone does no harm.
-struct CommittedMark: Sendable {
+/// A file with a lower bound of the commit index, so that recovery knows which entries must exist. It is written
+/// periodically without a sync: a stale, torn or missing file is harmless.
+struct CommitIndexFile: Sendable {
     static let name = "committed"
     private static let bytes = 12
 
@@ -129,28 +127,65 @@ struct CommittedMark: Sendable {
     private var path: String { directory + "/" + Self.name }
 
     func load() throws(WALError) -> LSN {
-        do throws(DiskError) {
-            guard try disk.list(directory).contains(Self.name) else { return .zero }
-            let bytes = try disk.open(path, creating: false).read(at: 0, length: Self.bytes)
-            guard bytes.readableBytes == Self.bytes, let lsn = bytes.little(UInt64.self, at: 0),
-                bytes.little(UInt32.self, at: 8) == bytes.checksum(at: 0, length: 8), lsn <= LSN.limit.rawValue
-            else { return .zero }
-            return LSN(lsn)
-        } catch { throw WALError(error) }
+        guard try disk.list(directory).contains(Self.name) else { return .zero }
+        let bytes = try disk.open(path, creating: false).read(at: 0, length: Self.bytes)
+        guard bytes.readableBytes == Self.bytes, let lsn = bytes.little(UInt64.self, at: 0),
+            bytes.hasChecksum(at: 0, length: 8), lsn <= LSN.limit.rawValue
+        else { return .zero }
+        return LSN(lsn)
     }
 
-    /// - Parameters:
-    ///   - lsn: Committed, and durable here.
-    ///   - isSynced: Needed when the log begins anew at a lower LSN: the old value would make its entries seem lost.
+    /// - Parameter lsn: An LSN that is committed and durable locally.
+    /// - Parameter isSynced: Required when the log restarts at a lower LSN, where the old value would make entries seem
+    ///   lost.
     func save(_ lsn: LSN, isSynced: Bool = false) throws(WALError) {
         var bytes = ByteBuffer()
         bytes.writeInteger(lsn.rawValue, endianness: .little)
         bytes.writeInteger(bytes.checksum(at: 0, length: 8), endianness: .little)
-        do throws(DiskError) {
-            let exists = try disk.list(directory).contains(Self.name)
-            let file = try disk.open(path, creating: !exists)
-            try file.write([bytes], at: 0)
-            if isSynced { try file.syncAll() }
-        } catch { throw WALError(error) }
+        let exists = try disk.list(directory).contains(Self.name)
+        let file = try disk.open(path, creating: !exists)
+        try file.write([bytes], at: 0)
+        if isSynced { try file.syncAll() }
+    }
+}
+
+/// A pending write of the log's metadata, its committed mark, or both. The caller of ``ReplicatedLog`` runs it on
+/// another thread, so that a hung disk never blocks the event loop.
+public struct MetadataWrite: Sendable {
+    /// Orders metadata writes: a later write has a higher version.
+    let version: UInt64
+    let metadata: LogMetadata?
+    let committed: LSN?
+    let files: MetadataFiles
+
+    /// Blocks until the metadata is on disk.
+    public func run() -> Result<Void, WALError> {
+        Result { () throws(WALError) in
+            try files.write(version) { () throws(WALError) in
+                if let metadata { try files.metadata.save(metadata) }
+                if let committed { try files.mark.save(committed) }
+            }
+        }
+    }
+}
+
+/// Serialises writes to the metadata and commit index files. They may come from several threads; an outdated write is
+/// skipped.
+final class MetadataFiles: Sendable {
+    let metadata: MetadataFile
+    let mark: CommitIndexFile
+    private let written = Mutex<UInt64>(0)
+
+    init(metadata: MetadataFile, mark: CommitIndexFile) {
+        self.metadata = metadata
+        self.mark = mark
+    }
+
+    func write(_ version: UInt64, _ body: () throws(WALError) -> Void) throws(WALError) {
+        try written.withLock { written throws(WALError) in
+            guard version > written else { return }
+            written = version
+            try body()
+        }
     }
 }

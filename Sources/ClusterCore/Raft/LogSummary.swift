@@ -1,3 +1,53 @@
+/// An entry by LSN and term. Two logs that hold an entry of the same LSN and term are equal up to it (Raft, section 5.3).
+public struct LogPosition: Sendable, Hashable, Codable, CustomStringConvertible {
+    public var lsn: LSN
+    public var term: Term
+
+    public init(lsn: LSN, term: Term) {
+        self.lsn = lsn
+        self.term = term
+    }
+
+    public static let zero = LogPosition(lsn: .zero, term: .zero)
+
+    public var description: String { "\(lsn)@\(term)" }
+
+    /// Whether a log that ends here is at least as up to date as one that ends at `other` (Raft, section 5.4.1).
+    public func isUpToDate(with other: LogPosition) -> Bool { (term, lsn) >= (other.term, other.lsn) }
+}
+
+/// A batch without its payload: consecutive entries of one term. The leader creates it once, and it is stored
+/// atomically and never split, so two logs can diverge only at a batch boundary.
+///
+/// A no-op or a membership change is always alone in its batch.
+public struct BatchDescriptor: Sendable, Hashable {
+    public var first: LSN
+    /// The number of entries in the batch; at least 1.
+    public var count: Int
+    public var term: Term
+    /// The payload size. Raft does not interpret it.
+    public var bytes: Int
+    /// The new membership, if the batch is a membership change.
+    public var membership: Membership?
+
+    public init(first: LSN, count: Int, term: Term, bytes: Int, membership: Membership? = nil) {
+        self.first = first
+        self.count = count
+        self.term = term
+        self.bytes = bytes
+        self.membership = membership
+    }
+
+    public var last: LSN { LSN(first.rawValue + UInt64(count) - 1) }
+    public var end: LogPosition { LogPosition(lsn: last, term: term) }
+
+    /// Whether all fields are in range. Descriptors received from peers are untrusted.
+    var isWellFormed: Bool {
+        count >= 1 && count <= Int(Int32.max) && first > .zero && first.rawValue <= UInt64(Int64.max) && bytes >= 0
+            && (membership == nil || count == 1)
+    }
+}
+
 /// Where a term's entries begin in a log.
 public struct TermRun: Sendable, Hashable {
     public var first: LSN
@@ -9,19 +59,20 @@ public struct TermRun: Sendable, Hashable {
     }
 }
 
-/// Why a ``LogSummary`` cannot be.
+/// Why the arguments for a ``LogSummary`` are invalid.
 public enum LogSummaryError: Error, Hashable {
     /// The runs do not rise in LSN and term, or do not start right after the base, or lie beyond the last LSN.
     case runsOutOfOrder(base: LogPosition, runs: [TermRun], last: LSN)
 }
 
-/// All that Raft needs to know of a log: which LSNs belong to which term. Its size is that of the terms, not of the log.
+/// The mapping from LSNs to terms, which is all that Raft knows of a log. Its size grows with the number of terms, not
+/// entries.
 public struct LogSummary: Sendable, Hashable {
     /// The entry before the first one kept; ``LogPosition/zero`` when nothing was ever removed.
     public private(set) var base: LogPosition
-    /// In the order of the log; the first starts right after the base.
+    /// Where each term begins, in log order. The first run starts right after the base.
     public private(set) var runs: [TermRun]
-    /// The last entry's LSN; the base's when there is none.
+    /// The last entry's LSN, or the base LSN if the log is empty.
     public private(set) var last: LSN
 
     /// An empty log.
@@ -48,7 +99,7 @@ public struct LogSummary: Sendable, Hashable {
     public var lastTerm: Term { runs.last?.term ?? base.term }
     public var end: LogPosition { LogPosition(lsn: last, term: lastTerm) }
 
-    /// The term of the entry at `lsn`; nil when the log does not reach there, or no longer.
+    /// The term of the entry at `lsn`; nil if it is beyond the end or was purged.
     public func term(at lsn: LSN) -> Term? {
         guard lsn <= last, lsn >= base.lsn else { return nil }
         if let run = runs.last, lsn >= run.first { return run.term }
@@ -57,15 +108,15 @@ public struct LogSummary: Sendable, Hashable {
 
     public func contains(_ position: LogPosition) -> Bool { term(at: position.lsn) == position.term }
 
-    /// The terms of the entries from `first`, which is listed as if its run began there, through `last`.
+    /// The term runs that cover `first` through `last`. The first run is clipped to start at `first`.
     func runs(from first: LSN, through last: LSN) -> [TermRun] {
         guard let term = term(at: first) else { return [] }
         return [TermRun(first: first, term: term)] + runs.filter { $0.first > first && $0.first <= last }
     }
 
-    /// The last entry that is also in another log, which has these runs up to `last`; nil when there is none among them.
+    /// The last entry shared with another log, given that log's term runs up to `last`; nil if they include none.
     ///
-    /// Two logs with entries of the same term have them in common until one of the two runs ends (Raft, section 5.3).
+    /// Two logs with entries of the same term agree until one of the two runs ends (Raft, section 5.3).
     func lastCommon(with others: [TermRun], through last: LSN) -> LSN? {
         var end = last
         for other in others.reversed() {
@@ -76,7 +127,7 @@ public struct LogSummary: Sendable, Hashable {
         return nil
     }
 
-    /// The end of the last run that ends before `lsn`: certainly the edge of a batch. nil when that is no longer kept.
+    /// The last term boundary before `lsn`, which is always a batch boundary too; nil if it was purged.
     func edge(before lsn: LSN) -> LSN? {
         guard let run = runs.last(where: { $0.first < lsn }) else { return nil }
         return run.first.previous
@@ -94,14 +145,13 @@ public struct LogSummary: Sendable, Hashable {
         return LogPosition(lsn: end, term: runs[index].term)
     }
 
-    /// - Precondition: `term` is not below the last one.
+    /// - Precondition: `term` is at least the last entry's term.
     mutating func append(count: Int, term: Term) {
         precondition(term >= lastTerm && count > 0, "cannot append \(count) entries of term \(term) after \(end)")
         if runs.last?.term != term { runs.append(TermRun(first: last.next, term: term)) }
         last = last + count
     }
 
-    /// Removes everything after `lsn`.
     mutating func truncate(after lsn: LSN) {
         precondition(lsn >= base.lsn, "cannot truncate after \(lsn): the log starts after \(base)")
         guard lsn < last else { return }
@@ -109,7 +159,7 @@ public struct LogSummary: Sendable, Hashable {
         while let run = runs.last, run.first > lsn { runs.removeLast() }
     }
 
-    /// Removes everything up to and including `lsn` from the front.
+    /// Removes the log's prefix up to and including `lsn`.
     mutating func trim(through lsn: LSN) {
         guard lsn > base.lsn, let term = term(at: lsn) else { return }
         base = LogPosition(lsn: lsn, term: term)

@@ -1,3 +1,4 @@
+import CLZ4
 import ClusterCore
 import NIOCore
 
@@ -15,61 +16,48 @@ extension Batch {
         guard first > .zero, first < .limit else { throw .invalidEntries("no entry can have LSN \(first)") }
         let ranges = try gtidRanges(of: entries, kind: kind)
         let rawBytes = try EntryCoding.size(of: entries)
-        let headerBytes = BatchHeader.headerBytes(ranges: ranges.count, isTimed: appendedMs != nil)
-
-        var bytes = ByteBufferAllocator().buffer(capacity: headerBytes + rawBytes)
-        bytes.writeRepeatingByte(0, count: headerBytes)
-        var storedCodec = Codec.none
-        switch codec {
-        case .none:
-            EntryCoding.write(entries, to: &bytes)
-        case .lz4:
-            var raw = ByteBufferAllocator().buffer(capacity: rawBytes)
-            EntryCoding.write(entries, to: &raw)
-            storedCodec = store(raw, codec: codec, in: &bytes)
-        }
-        return finish(
-            bytes, kind: kind, codec: storedCodec, first: first, count: entries.count, term: term, ranges: ranges,
+        let header = BatchHeader(
+            kind: kind, codec: .none, first: first, count: entries.count, term: term, gtidRanges: ranges,
             rawBytes: rawBytes, appendedMs: appendedMs)
+        guard codec != .none else {
+            return Batch(header, capacity: rawBytes) { _, bytes in EntryCoding.write(entries, to: &bytes) }
+        }
+        var raw = ByteBufferAllocator().buffer(capacity: rawBytes)
+        EntryCoding.write(entries, to: &raw)
+        return Batch(header, raw: raw, codec: codec)
     }
 
-    /// The same entries with the payload in another codec, or as it is when that does not shrink it. What comes out
-    /// does not depend on how the payload was stored before, only on the release of liblz4.
+    /// Re-encodes the batch with another codec; a payload that does not shrink stays uncompressed. The result depends
+    /// only on the entries and the liblz4 version, not on the previous codec.
     public func recoded(_ codec: Codec) throws(WALError) -> Batch {
         if header.codec == codec { return self }
-        let raw: ByteBuffer
-        do throws(BatchFault) { raw = try rawPayload() } catch { throw .invalidBatch(error) }
-        var bytes = ByteBufferAllocator().buffer(capacity: header.headerBytes + raw.readableBytes)
+        do throws(BatchDecodingError) { return Batch(header, raw: try rawPayload(), codec: codec) } catch {
+            throw .invalidBatch(error)
+        }
+    }
+
+    /// Builds a batch from its uncompressed payload, and compresses that with `codec` if it shrinks.
+    private init(_ header: BatchHeader, raw: ByteBuffer, codec: Codec) {
+        self.init(header, capacity: raw.readableBytes) { header, bytes in
+            header.codec = codec == .lz4 && LZ4.compress(raw, to: &bytes) ? .lz4 : .none
+            if header.codec == .none { bytes.writeImmutableBuffer(raw) }
+        }
+    }
+
+    /// Builds a batch in one buffer. `writePayload` appends about `capacity` bytes and records their codec or encryption
+    /// in the header, which is then written in front of them.
+    init(_ header: BatchHeader, capacity: Int, writePayload: (inout BatchHeader, inout ByteBuffer) -> Void) {
+        var header = header
+        var bytes = ByteBufferAllocator().buffer(capacity: header.headerBytes + capacity)
         bytes.writeRepeatingByte(0, count: header.headerBytes)
-        let stored = Batch.store(raw, codec: codec, in: &bytes)
-        return Batch.finish(
-            bytes, kind: kind, codec: stored, first: first, count: count, term: term, ranges: gtidRanges,
-            rawBytes: header.rawBytes, appendedMs: header.appendedMs)
-    }
-
-    /// - Returns: the codec in which `raw` was appended.
-    private static func store(_ raw: ByteBuffer, codec: Codec, in bytes: inout ByteBuffer) -> Codec {
-        if codec == .lz4, LZ4.compress(raw, to: &bytes) { return .lz4 }
-        bytes.writeImmutableBuffer(raw)
-        return .none
-    }
-
-    /// Puts the header into the space that was left for it in front of the payload.
-    private static func finish(
-        _ content: ByteBuffer, kind: BatchKind, codec: Codec, first: LSN, count: Int, term: Term, ranges: [GTIDRange],
-        rawBytes: Int, appendedMs: UInt64?
-    ) -> Batch {
-        var bytes = content
-        let headerBytes = BatchHeader.headerBytes(ranges: ranges.count, isTimed: appendedMs != nil)
-        let storedBytes = bytes.writerIndex - headerBytes
-        let header = BatchHeader(
-            kind: kind, codec: codec, first: first, count: count, term: term, gtidRanges: ranges,
-            rawBytes: rawBytes, storedBytes: storedBytes,
-            payloadChecksum: bytes.checksum(at: headerBytes, length: storedBytes), appendedMs: appendedMs)
+        writePayload(&header, &bytes)
+        bytes.moveReaderIndex(to: header.headerBytes)
+        header.setPayload(bytes)
+        bytes.moveReaderIndex(to: 0)
         bytes.moveWriterIndex(to: 0)
         header.write(to: &bytes)
-        bytes.moveWriterIndex(to: headerBytes + storedBytes)
-        return Batch(header: header, bytes: bytes)
+        bytes.moveWriterIndex(to: header.batchBytes)
+        self.init(header: header, bytes: bytes)
     }
 
     private static func commonKind(of entries: [Entry]) throws(WALError) -> BatchKind {
@@ -81,7 +69,7 @@ extension Batch {
             throw .invalidEntries("a \(head.kind) with part \(head.part as Any)")
         }
         guard entries.count == 1 || kind == .transactions else {
-            throw .invalidEntries("a \(head.kind) shares no batch")
+            throw .invalidEntries("a \(head.kind) must be alone in its batch")
         }
         for entry in entries where BatchKind(holding: entry) != kind {
             throw .invalidEntries("a \(entry.kind) in a batch of \(kind)")
@@ -102,5 +90,40 @@ extension Batch {
             }
             return ranges
         }
+    }
+}
+
+/// LZ4 block compression, using liblz4.
+enum LZ4 {
+    /// Appends the compressed bytes of `raw` to `output`; false, and nothing appended, when that would not be shorter.
+    static func compress(_ raw: ByteBuffer, to output: inout ByteBuffer) -> Bool {
+        let size = raw.readableBytes
+        guard size > 1 else { return false }
+        let written = output.writeWithUnsafeMutableBytes(minimumWritableBytes: size) { space in
+            raw.withUnsafeReadableBytes { bytes in
+                Int(
+                    LZ4_compress_default(
+                        bytes.baseAddress?.assumingMemoryBound(to: CChar.self),
+                        space.baseAddress?.assumingMemoryBound(to: CChar.self), Int32(size), Int32(size - 1)))
+            }
+        }
+        return written > 0
+    }
+
+    /// - Parameter rawBytes: The exact decompressed size. The caller must have checked it against a limit.
+    static func decompress(_ stored: ByteBuffer, rawBytes: Int) throws(BatchDecodingError) -> ByteBuffer {
+        var raw = ByteBufferAllocator().buffer(capacity: rawBytes)
+        var result = 0
+        raw.writeWithUnsafeMutableBytes(minimumWritableBytes: rawBytes) { space in
+            result = stored.withUnsafeReadableBytes { bytes in
+                Int(
+                    LZ4_decompress_safe(
+                        bytes.baseAddress?.assumingMemoryBound(to: CChar.self),
+                        space.baseAddress?.assumingMemoryBound(to: CChar.self), Int32(bytes.count), Int32(rawBytes)))
+            }
+            return max(result, 0)
+        }
+        guard result == rawBytes else { throw .payload("LZ4 gave \(result) bytes instead of \(rawBytes)") }
+        return raw
     }
 }

@@ -1,78 +1,69 @@
-import ClusterCore
 import NIOCore
 
-/// Takes the bodies of a group of batches apart, one after the other.
+/// Splits the entry bodies of a ``BatchGroup`` into streams of similar data, such as columns, which compress better.
 public protocol BodySplitting {
-    /// Appends what remains of `body` to `output`; false, and nothing appended, when it can't be taken apart.
+    /// Moves data from `body` into the streams and appends the remainder to `output`. Returns false and appends nothing
+    /// if the body cannot be split.
     mutating func split(_ body: ByteBuffer, to output: inout ByteBuffer) -> Bool
-    /// What was taken out of all of them, in pieces of bytes of one kind. Called once, at the end.
+    /// Returns the data extracted from all bodies, one buffer per kind of data. Called once, after the last body.
     mutating func streams() -> [ByteBuffer]
 }
 
-/// The other end of a ``BodySplitting``.
+/// Rebuilds the entry bodies that a ``BodySplitting`` split into streams.
 public protocol BodyJoining {
-    /// - Parameter streams: all pieces in one; nil when they can't be such.
+    /// Takes the concatenated streams of a batch group. Fails if they are malformed.
     init?(_ streams: ByteBuffer)
-    /// Takes what remained of a body of `length` bytes from the front of `input` and appends the body to `output`; false
-    /// when it can't be one.
+    /// Reads the remainder of a split body from `input` and appends the rebuilt body of `length` bytes to `output`.
+    /// Returns false if the input is malformed.
     mutating func join(_ length: Int, from input: inout ByteBuffer, to output: inout ByteBuffer) -> Bool
 }
 
-/// Several batches as they go together over a line that compresses by itself: uncompressed, and sorted by what their bytes are.
+/// The wire format for several batches on a compressed link: uncompressed, with similar data grouped into streams.
 ///
-/// A magic number, the number of batches, the length of the following without the streams (each u32, little-endian); then each batch as in
-/// ``TrimmedBatch``, with what remained of a body in place of a trimmed one; then the streams.
+/// Layout: magic, batch count and the length of the batches without the streams (each u32, little-endian); each batch
+/// as in ``TrimmedBatch``, with the remainders of split bodies in place of trimmed bodies; the streams.
 ///
-/// Each batch that comes out is checked against its header's checksum of the payload, so a body is either as it was or refused.
+/// Each decoded batch is verified against the payload checksum in its header.
 public enum BatchGroup {
     static let magic: UInt32 = 0x3147_5357  // "WSG1"
     private static let prefixBytes = 12
-    /// The batches of a group together, as they come out.
+    /// The limit on the total decoded size of a group's batches.
     public static let bytesMax = 16 << 20
 
-    /// Whether these bytes begin as a group does; a batch by itself begins otherwise.
+    /// Whether `bytes` starts with the magic number of a batch group.
     public static func isOne(_ bytes: ByteBuffer) -> Bool {
         bytes.little(UInt32.self, at: bytes.readerIndex) == magic
     }
 
-    /// - Returns: the group in pieces, of which large ones hold bytes of one kind.
+    /// Encodes a batch group as several buffers. Each large buffer holds one kind of data.
     public static func write(_ batches: [Batch], _ splitting: some BodySplitting) throws(WALError) -> [ByteBuffer] {
         var splitting = splitting
         var skeleton = ByteBuffer()
         skeleton.writeMultipleIntegers(magic, UInt32(batches.count), UInt32(0), endianness: .little)
-        do throws(BatchFault) {
-            for batch in batches { try write(batch, to: &skeleton, &splitting) }
+        do throws(BatchDecodingError) {
+            for batch in batches { try BatchLinkCoding.write(batch, to: &skeleton) { splitting.split($0, to: &$1) } }
         } catch { throw .invalidBatch(error) }
         skeleton.setInteger(UInt32(skeleton.writerIndex - prefixBytes), at: 8, endianness: .little)
         return [skeleton] + splitting.streams()
     }
 
-    private static func write(
-        _ batch: Batch, to bytes: inout ByteBuffer, _ splitting: inout some BodySplitting
-    ) throws(BatchFault) {
-        let raw = try batch.rawPayload()
-        batch.header.uncompressed(checksum: raw.checksum(at: raw.readerIndex, length: raw.readableBytes))
-            .write(to: &bytes)
-        try EntryForms.write(raw, count: batch.header.count, to: &bytes) { splitting.split($0, to: &$1) }
-    }
-
-    /// - Returns: the batches, uncompressed.
+    /// Decodes a batch group into uncompressed batches.
     public static func read<Joining: BodyJoining>(
         _ bytes: ByteBuffer, bytesMax: Int = bytesMax, _: Joining.Type
     ) throws(WALError) -> [Batch] {
-        do throws(BatchFault) {
+        do throws(BatchDecodingError) {
             var input = bytes
             guard
                 let (mark, count, length) = input.readMultipleIntegers(
                     endianness: .little, as: (UInt32, UInt32, UInt32).self), mark == magic
             else { throw .badMagic(0) }
             guard var skeleton = input.readSlice(length: Int(length)), var joining = Joining(input) else {
-                throw .payload("the streams of a group make no sense")
+                throw .payload("the streams of a batch group are malformed")
             }
             var batches: [Batch] = []
             var left = bytesMax
             for _ in 0..<count {
-                let batch = try read(&skeleton, bytesMax: left, &joining)
+                let batch = try BatchLinkCoding.read(&skeleton, bytesMax: left) { joining.join($0, from: &$1, to: &$2) }
                 left -= batch.header.batchBytes
                 batches.append(batch)
             }
@@ -81,17 +72,58 @@ public enum BatchGroup {
         } catch { throw .invalidBatch(error) }
     }
 
-    private static func read(
-        _ input: inout ByteBuffer, bytesMax: Int, _ joining: inout some BodyJoining
-    ) throws(BatchFault) -> Batch {
-        let header = try BatchHeader(peeking: input, at: input.readerIndex)
-        guard header.codec == .none else { throw .nonsense("a batch that is compressed in a group") }
-        guard header.batchBytes <= bytesMax else { throw .tooLarge(bytes: header.batchBytes, limit: bytesMax) }
-        input.moveReaderIndex(forwardBy: header.headerBytes)
-        var output = ByteBuffer()
-        output.reserveCapacity(header.batchBytes)
-        header.write(to: &output)
-        try EntryForms.read(&input, header, to: &output) { joining.join($0, from: &$1, to: &$2) }
-        return try Batch(restored: output, header)
+}
+
+/// Shortens entry bodies for transfer by removing what the receiver can recompute. One instance handles the bodies of
+/// one batch, in order.
+public protocol BodyTrimming {
+    init()
+    /// Appends the trimmed form of `body` to `output`. Returns false and appends nothing if it cannot be trimmed.
+    mutating func trim(_ body: ByteBuffer, to output: inout ByteBuffer) -> Bool
+    /// Reads a trimmed body from `input` and appends the original `length` bytes to `output`. Returns false if the
+    /// input is malformed.
+    mutating func restore(_ length: Int, from input: inout ByteBuffer, to output: inout ByteBuffer) -> Bool
+}
+
+/// The wire format for one batch on a compressed link: uncompressed, and without what the receiver can recompute.
+///
+/// Layout: a magic number (u32, little-endian), then the batch in ``BatchLinkCoding``. The decoded batch is verified against
+/// the payload checksum in its header.
+public enum TrimmedBatch {
+    static let magic: UInt32 = 0x3154_5357  // "WST1"
+
+    /// Whether `bytes` starts with the magic number of a trimmed batch.
+    public static func isOne(_ bytes: ByteBuffer) -> Bool {
+        bytes.little(UInt32.self, at: bytes.readerIndex) == magic
+    }
+
+    public static func write<Trimming: BodyTrimming>(_ batch: Batch, _: Trimming.Type) throws(WALError) -> ByteBuffer {
+        do throws(BatchDecodingError) {
+            let header = batch.header
+            var bytes = ByteBuffer()
+            bytes.reserveCapacity(4 + header.headerBytes + header.rawBytes + header.count)
+            bytes.writeInteger(magic, endianness: .little)
+            var trimming = Trimming()
+            try BatchLinkCoding.write(batch, to: &bytes) { trimming.trim($0, to: &$1) }
+            return bytes
+        } catch { throw .invalidBatch(error) }
+    }
+
+    /// Decodes a trimmed batch into an uncompressed batch of at most `bytesMax` bytes.
+    public static func read<Trimming: BodyTrimming>(
+        _ bytes: ByteBuffer, bytesMax: Int, _: Trimming.Type
+    ) throws(WALError) -> Batch {
+        do throws(BatchDecodingError) {
+            var input = bytes
+            guard input.readInteger(endianness: .little, as: UInt32.self) == magic else { throw .badMagic(0) }
+            var trimming = Trimming()
+            // Restoring adds about a quarter, so a header that claims far more is not trusted with an allocation.
+            let reserved = 2 * input.readableBytes
+            let batch = try BatchLinkCoding.read(&input, bytesMax: bytesMax, reserveBytesMax: reserved) {
+                trimming.restore($0, from: &$1, to: &$2)
+            }
+            guard input.readableBytes == 0 else { throw .payload("bytes after a batch's last entry") }
+            return batch
+        } catch { throw .invalidBatch(error) }
     }
 }

@@ -11,7 +11,7 @@ enum EntryCoding {
     static let sameFile: UInt8 = 2
     private static let fileBytesMax = Int(UInt8.max)
 
-    /// The exact payload size in bytes.
+    /// The exact size in bytes of the payload that encodes `entries`.
     static func size(of entries: [Entry]) throws(WALError) -> Int {
         var bytes = 0
         var file: String?
@@ -55,16 +55,17 @@ enum EntryCoding {
         }
     }
 
-    static func read(from buffer: inout ByteBuffer, header: BatchHeader) throws(BatchFault) -> [Entry] {
+    static func read(from buffer: inout ByteBuffer, header: BatchHeader) throws(BatchDecodingError) -> [Entry] {
         var entries: [Entry] = []
         entries.reserveCapacity(header.count)
         var file: String?
-        var gtids = GTIDSequence(header.gtidRanges)
+        var gtids = GTIDRangeIterator(header.gtidRanges)
         for _ in 0..<header.count {
-            let source = try readSource(from: &buffer, file: &file)
-            guard let length = buffer.readInteger(endianness: .little, as: UInt32.self),
-                let body = buffer.readSlice(length: Int(length))
-            else { throw .payload("an entry reaches beyond the end") }
+            let prefix = try EntryPrefix(from: &buffer)
+            let source = try source(of: prefix, file: &file)
+            guard let body = buffer.readSlice(length: prefix.bodyBytes) else {
+                throw .payload("an entry reaches beyond the end")
+            }
             entries.append(
                 Entry(
                     kind: header.kind.entryKind, part: header.kind.part, gtid: gtids.next(), source: source, body: body)
@@ -74,36 +75,28 @@ enum EntryCoding {
         return entries
     }
 
-    private static func readSource(
-        from buffer: inout ByteBuffer, file: inout String?
-    ) throws(BatchFault) -> SourcePosition? {
-        guard let flags = buffer.readInteger(as: UInt8.self) else { throw .payload("an entry is missing") }
+    /// The binlog position in an entry's prefix. `file` carries the binlog file name from one entry to the next.
+    private static func source(of prefix: EntryPrefix, file: inout String?) throws(BatchDecodingError)
+        -> SourcePosition?
+    {
+        let flags = prefix.flags
         guard flags & ~(hasSource | sameFile) == 0, flags != sameFile else { throw .payload("flags \(flags)") }
-        guard flags & hasSource != 0 else { return nil }
-        guard let offset = buffer.readInteger(endianness: .little, as: UInt64.self) else {
-            throw .payload("a source position is cut off")
-        }
-        if flags & sameFile == 0 {
-            guard let length = buffer.readInteger(as: UInt8.self), let name = buffer.readString(length: Int(length))
-            else {
-                throw .payload("a file name is cut off")
-            }
-            file = name
-        }
-        guard let file else { throw .payload("the same file as no file") }
+        guard let offset = prefix.offset else { return nil }
+        if let name = prefix.file { file = name.getString(at: name.readerIndex + 1, length: name.readableBytes - 1) }
+        guard let file else { throw .payload("the first binlog position lacks a file name") }
         return SourcePosition(file: file, offset: offset)
     }
 }
 
-/// What stands in front of an entry's body, field by field.
+/// The encoded fields that precede an entry's body in a batch payload.
 struct EntryPrefix {
     var flags: UInt8
     var offset: UInt64?
-    /// Length and bytes, when it is not that of the entry before.
+    /// The length-prefixed binlog file name; nil if it is absent or equals the previous entry's.
     var file: ByteBuffer?
     var bodyBytes: Int
 
-    init(from buffer: inout ByteBuffer) throws(BatchFault) {
+    init(from buffer: inout ByteBuffer) throws(BatchDecodingError) {
         guard let flags = buffer.readInteger(as: UInt8.self) else { throw .payload("an entry is missing") }
         self.flags = flags
         if flags & EntryCoding.hasSource != 0 {
@@ -124,7 +117,7 @@ struct EntryPrefix {
         bodyBytes = Int(length)
     }
 
-    /// With another offset, if it has one.
+    /// Writes the entry prefix with `offset` in place of its binlog offset.
     func write(to buffer: inout ByteBuffer, offset: UInt64?) {
         buffer.writeInteger(flags)
         if let offset { buffer.writeInteger(offset, endianness: .little) }
@@ -133,8 +126,8 @@ struct EntryPrefix {
     }
 }
 
-/// The GTIDs of a header's ranges, one by one.
-private struct GTIDSequence {
+/// Iterates over the individual GTIDs in a batch header's ranges.
+private struct GTIDRangeIterator {
     private let ranges: [GTIDRange]
     private var range = 0
     private var taken: UInt64 = 0

@@ -9,9 +9,8 @@ import Synchronization
 public final class LogCipher: Sendable {
     private let state = Mutex<(active: MasterKey?, known: [KeyID: MasterKey])>((nil, [:]))
 
-    /// - Parameters:
-    ///   - active: Encrypts new entries. With nil, they are not encrypted.
-    ///   - others: Only decrypt.
+    /// - Parameter active: The key that encrypts new entries; nil leaves them unencrypted.
+    /// - Parameter others: Keys used only for decryption.
     public init(active: MasterKey?, others: [MasterKey] = []) { update(active: active, others: others) }
 
     /// Changes the active key of an open log. Earlier keys continue to decrypt.
@@ -27,7 +26,7 @@ public final class LogCipher: Sendable {
     func knows(_ id: KeyID) -> Bool { state.withLock { $0.known[id] != nil } }
 
     /// Decrypts a stored batch.
-    func open(_ batch: Batch) throws(BatchFault) -> Batch {
+    func open(_ batch: Batch) throws(BatchDecodingError) -> Batch {
         guard let id = batch.keyID, let encryption = batch.header.encryption else { return batch }
         guard let master = state.withLock({ $0.known[id] }) else { throw .unknownKey(id) }
         let plain = batch.withPayload { payload in
@@ -38,7 +37,7 @@ public final class LogCipher: Sendable {
                     master.derive(for: .log, salt: payload[BatchEncryption.idBytes..<encryption.prefixBytes])
                 }
             return key.open(
-                UnsafeRawBufferPointer(rebasing: payload[encryption.prefixBytes...]), at: batch.header.place)
+                UnsafeRawBufferPointer(rebasing: payload[encryption.prefixBytes...]), at: batch.header.associatedData)
         }
         guard let plain else { throw .payload("it cannot be decrypted, although its key is known") }
         return batch.replacing(payload: ByteBuffer(bytes: plain), encryption: nil)
@@ -47,7 +46,7 @@ public final class LogCipher: Sendable {
 
 /// How a stored payload is encrypted. The raw value is the batch's format version.
 enum BatchEncryption: UInt8, Sendable {
-    /// Written by earlier releases.
+    /// Encrypted directly with the master key. Only earlier releases write this format.
     case masterKey = 3
     case segmentKey = 4
 
@@ -78,7 +77,7 @@ struct SegmentKey {
         batch.withPayload { payload in
             let length = payload.count + SealingKey.addedBytes
             _ = sealed.writeWithUnsafeMutableBytes(minimumWritableBytes: length) { space in
-                key.seal(payload, at: batch.header.place, into: space)
+                key.seal(payload, at: batch.header.associatedData, into: space)
                 return length
             }
         }
@@ -87,7 +86,7 @@ struct SegmentKey {
 }
 
 extension BatchKind {
-    /// No-ops and memberships hold nothing of the databases, and stay readable without a key.
+    /// Whether batches of this kind contain user data. No-ops and memberships do not, and are never encrypted.
     var holdsRows: Bool {
         switch self {
         case .noOp, .membership: false
@@ -110,18 +109,16 @@ extension Batch {
     }
 
     func replacing(payload: ByteBuffer, encryption: BatchEncryption?) -> Batch {
-        let header = header.storing(payload, encryption: encryption)
-        var bytes = ByteBuffer()
-        bytes.reserveCapacity(header.batchBytes)
-        header.write(to: &bytes)
-        bytes.writeImmutableBuffer(payload)
-        return Batch(header: header, bytes: bytes)
+        Batch(header, capacity: payload.readableBytes) { header, bytes in
+            header.encryption = encryption
+            bytes.writeImmutableBuffer(payload)
+        }
     }
 }
 
 extension BatchHeader {
-    /// What a payload belongs to: nobody can exchange two of them unseen.
-    fileprivate var place: [UInt8] {
+    /// The batch's LSN and term, authenticated with its ciphertext so that swapped payloads are detected.
+    fileprivate var associatedData: [UInt8] {
         withUnsafeBytes(of: (first.rawValue.littleEndian, term.rawValue.littleEndian)) { Array($0) }
     }
 }

@@ -1,13 +1,13 @@
 import ClusterCore
 
 extension Log {
-    /// The LSN from which a reader must read that skips what `position` covers: that of the first transaction not
-    /// covered, of its first fragment if it has several; after the last entry when everything is covered. It may be
-    /// earlier when an abandoned fragmented transaction lies there.
+    /// The LSN at which a replica at GTID `position` must start reading: the first transaction that it lacks (the first
+    /// fragment, if fragmented), or the end of the log. An abandoned fragmented transaction can make the result
+    /// earlier.
     ///
-    /// Throws ``WALError/positionPurged(position:purged:)`` when the log no longer reaches back so far.
+    /// Throws ``WALError/positionPurged(position:purged:)`` if the needed entries were purged.
     public func start(for position: GTIDPosition) throws(WALError) -> LSN {
-        try stable { () throws(WALError) in
+        try withConsistentLayout { () throws(WALError) in
             let (view, base, purged, end) = try monitor.withLock { state throws(WALError) in
                 let purged = state.baseHistory.frontier
                 guard purged.isCovered(by: position) else {
@@ -27,19 +27,17 @@ extension Log {
         }
     }
 
-    /// Whether exactly this transaction is in the log, whole, or lies at or before what the log held before its
-    /// first entry for that domain and server. Of each server's own sequence numbers it is assumed that they never
-    /// go back.
+    /// Whether the log holds the complete transaction `gtid`, or its purged prefix covers it for the same domain and
+    /// server. Assumes that a server's sequence numbers never decrease.
     public func contains(_ gtid: GTID) throws(WALError) -> Bool {
         if monitor.withLock({ $0.baseHistory.frontier.reaches(gtid) }) { return true }
         return try locate(gtid) != nil
     }
 
-    /// Where exactly this transaction lies, of a fragmented one the last fragment; nil when it is not in the log
-    /// whole, or no longer.
+    /// The LSN of the transaction `gtid`, or of its last fragment; nil if it is absent, incomplete or purged.
     public func locate(_ gtid: GTID) throws(WALError) -> LSN? {
-        try stable { () throws(WALError) in
-            let view: LogScan.View? = monitor.withLock { state in
+        try withConsistentLayout { () throws(WALError) in
+            let view: LogScanner.SegmentSnapshot? = monitor.withLock { state in
                 if state.baseHistory.frontier.reaches(gtid) || !state.appended.frontier.reaches(gtid) { return nil }
                 let index = partitionPoint(state.segments.count) {
                     !state.segments[$0].header.history.frontier.reaches(gtid)
@@ -51,28 +49,20 @@ extension Log {
         }
     }
 
-    /// The GTID state after everything up to and with the entry at `lsn`; of a fragmented transaction its last
-    /// fragment counts.
-    /// - Parameter lsn: an entry of the log, or the one before its first.
-    public func state(through lsn: LSN) throws(WALError) -> GTIDState {
-        try stable { () throws(WALError) in
-            try monitor.withLock { state throws(WALError) in
-                if lsn < state.base { throw .purged(requested: lsn, first: state.base.next) }
-                if lsn > state.last { throw .beyondEnd(requested: lsn, last: state.last) }
-            }
-            return try scan.history(through: lsn).frontier.state
-        }
+    /// The GTID state up to and including `lsn`. A fragmented transaction counts from its last fragment.
+    /// - Parameter lsn: An entry of the log, or the one before its first.
+    public func state(through lsn: LSN) throws(WALError) -> GTIDState { try history(through: lsn).frontier.state }
+
+    /// The last LSN at or before `lsn` that is not inside a fragmented transaction. A database copy may lack an
+    /// unfinished transaction, so the log that continues the copy must include its first fragment.
+    public func start(ofCopyAt lsn: LSN) throws(WALError) -> LSN {
+        try history(through: lsn).open.map { min($0.first.previous, lsn) } ?? lsn
     }
 
-    /// The last entry, at `lsn` or before it, after which no large transaction is under way. A copy of the data that is taken now may lack
-    /// one that is, so a log that continues a copy must have it from its first fragment on.
-    public func start(ofCopyAt lsn: LSN) throws(WALError) -> LSN {
-        try stable { () throws(WALError) in
-            try monitor.withLock { state throws(WALError) in
-                if lsn < state.base { throw .purged(requested: lsn, first: state.base.next) }
-                if lsn > state.last { throw .beyondEnd(requested: lsn, last: state.last) }
-            }
-            return try scan.history(through: lsn).open.map { min($0.first.previous, lsn) } ?? lsn
+    private func history(through lsn: LSN) throws(WALError) -> GTIDHistory {
+        try withConsistentLayout { () throws(WALError) in
+            try monitor.withLock { state throws(WALError) in try state.checkInRange(lsn) }
+            return try scan.history(through: lsn)
         }
     }
 
@@ -81,23 +71,23 @@ extension Log {
 }
 
 extension LogState {
-    func view(of index: Int) -> LogScan.View {
-        LogScan.View(
+    func view(of index: Int) -> LogScanner.SegmentSnapshot {
+        LogScanner.SegmentSnapshot(
             segment: segments[index], layout: layout,
             tail: index == segments.count - 1 ? recent.headers(after: durable) : [])
     }
 }
 
-extension LogScan {
-    /// The first transaction not covered, and where it begins; at or before `base` when its beginning is gone.
+extension LogScanner {
+    /// The GTID and first LSN of the first transaction after `position`. The LSN is at most `base` if the transaction's
+    /// first fragment was purged.
     fileprivate func firstUncovered(
-        by position: GTIDPosition, in view: View, base: LSN
+        by position: GTIDPosition, in view: SegmentSnapshot, base: LSN
     ) throws(WALError) -> (gtid: GTID, lsn: LSN)? {
         let index = view.segment.index
-        let point = index.lastPoint { index.history(at: $0).frontier.isCovered(by: position) }
-        let start = point.map { view.segment.start(at: $0) } ?? view.segment.beginning
-        var underWay = start.history.open.flatMap { position.covers($0.gtid) ? nil : $0 }
-        if let run = underWay, run.first > base { return (run.gtid, run.first) }
+        let start = view.segment.lastStart { index.history(at: $0).frontier.isCovered(by: position) }
+        var unfinished = start.history.open.flatMap { position.covers($0.gtid) ? nil : $0 }
+        if let run = unfinished, run.first > base { return (run.gtid, run.first) }
         let found: (gtid: GTID, lsn: LSN)? = try walk(view, from: start) { header, history in
             switch header.kind {
             case .noOp, .membership, .fragmentMiddle: break
@@ -106,25 +96,24 @@ extension LogScan {
                     return (gtid, lsn)
                 }
             case .fragmentLast:
-                if let run = underWay, history.continues(header) { return (run.gtid, run.first) }
+                if let run = unfinished, history.continues(header) { return (run.gtid, run.first) }
             }
-            if underWay != nil {
+            if unfinished != nil {
                 var next = history
                 next.apply(header)
-                if next.open != underWay { underWay = nil }
+                if next.open != unfinished { unfinished = nil }
             }
             return nil
         }
-        return found ?? underWay.map { ($0.gtid, $0.first) }
+        return found ?? unfinished.map { ($0.gtid, $0.first) }
     }
 
-    fileprivate func completion(of gtid: GTID, in view: View) throws(WALError) -> LSN? {
+    fileprivate func completion(of gtid: GTID, in view: SegmentSnapshot) throws(WALError) -> LSN? {
         let index = view.segment.index
-        let point = index.lastPoint { !index.history(at: $0).frontier.reaches(gtid) }
-        let start = point.map { view.segment.start(at: $0) } ?? view.segment.beginning
+        let start = view.segment.lastStart { !index.history(at: $0).frontier.reaches(gtid) }
         let found: LSN?? = try walk(view, from: start) { header, history in
             if let lsn = history.completion(of: gtid, by: header) { return .some(lsn) }
-            // A gap: its server went past it without it.
+            // If the server's sequence numbers have passed `gtid`, it falls into a gap and the search ends.
             return history.frontier.reaches(gtid) ? .some(nil) : nil
         }
         return found ?? nil

@@ -1,34 +1,35 @@
 import ClusterCore
-import NIOCore
+import Synchronization
 
 extension Log {
-    /// Recent batches, from the one that holds `from` on, out of memory: never blocks on the disk.
+    /// Returns cached batches, starting with the one that contains `from`. Never blocks on the disk.
     ///
-    /// At least one batch, more while all together have at most `bytesMax` bytes. Empty when `from` is right after
-    /// the last entry; nil when `from` is not in memory, and ``read(from:bytesMax:)`` is called for.
+    /// Returns at least one batch, and more up to `bytesMax` in total. Empty at the end of the log; nil on a cache
+    /// miss, when the caller must use ``read(from:bytesMax:)``.
     public func cached(from: LSN, bytesMax: Int) -> [Batch]? {
         monitor.withLock { state in
             from == state.last.next ? [] : state.recent.from(from, bytesMax: bytesMax)
         }
     }
 
-    /// Batches from the one that holds `from` on, from memory or from disk. Blocks; any thread may call it, even
-    /// several.
+    /// Reads verified batches from the cache or the disk, starting with the one that contains `from`. Blocking and
+    /// thread-safe.
     ///
-    /// At least one batch, more while all together have at most `bytesMax` bytes; fewer at the end of a segment.
-    /// Empty when `from` is right after the last entry. Every batch is verified.
+    /// Returns at least one batch, and more up to `bytesMax` in total or the end of the segment. Empty at the end of
+    /// the log.
     public func read(from: LSN, bytesMax: Int) throws(WALError) -> [Batch] {
-        try stable { () throws(WALError) in
-            enum Source {
+        try withConsistentLayout { () throws(WALError) in
+            enum ReadSource {
                 case memory([Batch])
-                case disk(LogScan.View)
+                case disk(LogScanner.SegmentSnapshot)
             }
-            let source: Source = try monitor.withLock { state throws(WALError) in
+            let source: ReadSource = try monitor.withLock { state throws(WALError) in
                 if from == state.last.next { return .memory([]) }
                 try state.checkReadable(from)
                 if let batches = state.recent.from(from, bytesMax: bytesMax) { return .memory(batches) }
                 return .disk(
-                    LogScan.View(segment: state.segments[state.segmentIndex(of: from)], layout: state.layout, tail: []))
+                    LogScanner.SegmentSnapshot(
+                        segment: state.segments[state.segmentIndex(of: from)], layout: state.layout, tail: []))
             }
             switch source {
             case .memory(let batches): return batches
@@ -37,7 +38,9 @@ extension Log {
         }
     }
 
-    private func readFromDisk(_ from: LSN, _ view: LogScan.View, bytesMax: Int) throws(WALError) -> [Batch] {
+    private func readFromDisk(_ from: LSN, _ view: LogScanner.SegmentSnapshot, bytesMax: Int) throws(WALError)
+        -> [Batch]
+    {
         let segment = view.segment
         let offset = hints.offset(of: from, in: segment, layout: view.layout) ?? segment.start(for: from).offset
         let window = min(max(bytesMax, Self.readWindowBytes.lowerBound), Self.readWindowBytes.upperBound)
@@ -45,14 +48,14 @@ extension Log {
         var batches: [Batch] = []
         var size = 0
         var expected = from
-        do throws(BatchScanner.Fault) {
+        do throws(WALError) {
             while let header = try scanner.peekHeader() {
                 if header.last < from {
                     scanner.skip(header)
                     continue
                 }
                 if batches.isEmpty ? header.first > from : header.first != expected {
-                    throw .batch(.discontinuous(expected: expected, found: header.first, term: header.term))
+                    throw .invalidBatch(.discontinuous(expected: expected, found: header.first, term: header.term))
                 }
                 size += header.batchBytes
                 if !batches.isEmpty, size > bytesMax { break }
@@ -74,11 +77,11 @@ extension Log {
 
     private static let readWindowBytes = (64 << 10)...(1 << 20)
 
-    /// Headers alone, from the batch that holds `from` on: at least one, at most `limit`, fewer at the end of a
-    /// segment; empty when `from` is right after the last entry. Payloads are neither read nor verified.
+    /// Reads up to `limit` batch headers from one segment, starting with the batch that contains `from`. Empty only at
+    /// the end of the log. Payloads are neither read nor verified.
     public func headers(from: LSN, limit: Int) throws(WALError) -> [BatchHeader] {
-        try stable { () throws(WALError) in
-            let view: LogScan.View? = try monitor.withLock { state throws(WALError) in
+        try withConsistentLayout { () throws(WALError) in
+            let view: LogScanner.SegmentSnapshot? = try monitor.withLock { state throws(WALError) in
                 if from == state.last.next { return nil }
                 try state.checkReadable(from)
                 return state.view(of: state.segmentIndex(of: from))
@@ -94,8 +97,8 @@ extension Log {
         }
     }
 
-    /// Runs `body` again when entries went meanwhile, at either end, so that it has not seen half of each.
-    func stable<Result>(_ body: () throws(WALError) -> Result) throws(WALError) -> Result {
+    /// Runs `body`, and retries if the log was truncated or purged meanwhile, so that the result is consistent.
+    func withConsistentLayout<Result>(_ body: () throws(WALError) -> Result) throws(WALError) -> Result {
         while true {
             let layout = monitor.withLock { $0.layout }
             do throws(WALError) {
@@ -109,5 +112,33 @@ extension Log {
 }
 
 extension Segment {
-    fileprivate var atEnd: ScanStart { ScanStart(lsn: last.next, offset: end, history: History()) }
+    fileprivate var atEnd: ScanStart { ScanStart(lsn: last.next, offset: end, history: GTIDHistory()) }
+}
+
+/// Remembers the file offsets at which sequential readers stopped, to spare them a scan from the last index point.
+final class ReadOffsetCache: Sendable {
+    private struct CachedOffset {
+        let lsn: LSN
+        let segment: LSN
+        let offset: UInt64
+        let layout: UInt64
+    }
+
+    private static let hintsMax = 16
+    private let hints = Mutex<[CachedOffset]>([])
+
+    func offset(of lsn: LSN, in segment: Segment, layout: UInt64) -> UInt64? {
+        hints.withLock { hints in
+            let index = hints.firstIndex { $0.lsn == lsn && $0.segment == segment.first && $0.layout == layout }
+            guard let index else { return nil }
+            return hints.remove(at: index).offset
+        }
+    }
+
+    func note(_ lsn: LSN, in segment: Segment, at offset: UInt64, layout: UInt64) {
+        hints.withLock { hints in
+            if hints.count >= Self.hintsMax { hints.removeFirst() }
+            hints.append(CachedOffset(lsn: lsn, segment: segment.first, offset: offset, layout: layout))
+        }
+    }
 }

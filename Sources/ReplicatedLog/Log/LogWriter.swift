@@ -4,43 +4,43 @@ import Logging
 import NIOCore
 import Synchronization
 
-/// A closure by itself in a `Mutex` would be wrapped once more each time that it is read, and every call would pass through all wraps.
-struct NoticeReceiver: Sendable {
-    /// Called after each sync.
-    var tell: @Sendable (DurableNotice) -> Void
+/// Boxes the durability callback. A bare closure in a `Mutex` gains a reabstraction thunk each time it is read, so its
+/// call stack would grow without bound.
+struct DurabilityCallback: Sendable {
+    var notify: @Sendable (DurableNotice) -> Void
 }
 
-/// Changes segment files: a thread of its own writes everything that was appended since it last looked, syncs once,
-/// and tells. A caller may do the same on its own thread meanwhile (``writeHere(bytesMax:)``).
+/// The only modifier of segment files. Its thread writes all queued batches, syncs once (group commit) and reports the
+/// durable LSN. A caller may do the same inline (``writeHere(bytesMax:)``).
 ///
-/// `@unchecked Sendable`: its variables belong to whoever has set ``LogState/isWriting``; the rest is shared through
+/// `@unchecked Sendable`: its variables belong to the thread that set ``LogState/isWriting``; all other state is behind
 /// the monitor.
 final class LogWriter: @unchecked Sendable {
-    /// What the writer does between two groups for a thread that waits for it.
-    enum Request: Sendable {
+    /// An operation that the writer thread runs between group commits while the caller blocks.
+    enum BlockingRequest: Sendable {
         case truncate(after: LSN)
         case reset(Baseline)
     }
 
-    private enum Work {
+    private enum NextTask {
         case write([Batch], generation: UInt64)
-        case request(Request)
+        case request(BlockingRequest)
         case stop
     }
 
-    let monitor: Monitor<LogState>
+    let monitor: ConditionMonitor<LogState>
     let store: SegmentStore
-    let scan: LogScan
+    let scan: LogScanner
     let logger: Logger
-    let receiver: Mutex<NoticeReceiver>
+    let receiver: Mutex<DurabilityCallback>
 
     /// The newest segment's file.
     var file: any DiskFile
-    /// Up to here the file is written, with batches or with zeros.
+    /// The offset up to which the active segment has been written, with batches or zeros.
     var zeroedEnd: UInt64 = 0
-    /// Batches for the newest segment that are not written yet, as they will lie there.
+    /// Batches about to be written to the active segment, already encrypted if the log has a key.
     private var pending: [Batch] = []
-    /// What these were in memory.
+    /// The size of the pending batches before encryption.
     private var pendingBytes = 0
     private let zeros: ByteBuffer
     /// Encrypts new batches; nil if the log is not encrypted.
@@ -48,10 +48,10 @@ final class LogWriter: @unchecked Sendable {
     /// The first LSN of the segment for which ``key`` was selected.
     private var keyedSegment: LSN?
 
-    var options: Log.Options { store.options }
+    var options: WALOptions { store.options }
 
     init(
-        scan: LogScan, file: any DiskFile, logger: Logger,
+        scan: LogScanner, file: any DiskFile, logger: Logger,
         onDurable: @escaping @Sendable (DurableNotice) -> Void
     ) {
         self.scan = scan
@@ -59,7 +59,7 @@ final class LogWriter: @unchecked Sendable {
         store = scan.store
         self.file = file
         self.logger = logger
-        receiver = Mutex(NoticeReceiver(tell: onDurable))
+        receiver = Mutex(DurabilityCallback(notify: onDurable))
         zeros = ByteBuffer(repeating: 0, count: scan.store.options.zeroAheadBytes)
     }
 
@@ -67,8 +67,8 @@ final class LogWriter: @unchecked Sendable {
         while true {
             switch nextWork() {
             case .write(let batches, let generation):
-                let tell = receiver.withLock { $0.tell }
-                write(batches, generation: generation, tell: tell)
+                let notify = receiver.withLock { $0.notify }
+                write(batches, generation: generation, notify: notify)
                 monitor.withLock { $0.isWriting = false }
             case .request(let request): answer(request)
             case .stop: return
@@ -76,7 +76,7 @@ final class LogWriter: @unchecked Sendable {
         }
     }
 
-    private func nextWork() -> Work {
+    private func nextWork() -> NextTask {
         monitor.withLock(when: { !$0.isWriting && ($0.request != nil || $0.isClosing || $0.mayWrite) }) { state in
             state.isWriting = true
             if let request = state.request { return .request(request) }
@@ -93,10 +93,10 @@ final class LogWriter: @unchecked Sendable {
         return (batches, state.generation)
     }
 
-    /// Writes and syncs what was appended on the calling thread, unless the log's own is at work, something else waits for it,
-    /// or more than `bytesMax` waits.
+    /// Writes and syncs queued batches on the calling thread, unless the writer thread is busy, has a pending request,
+    /// or more than `bytesMax` is queued.
     ///
-    /// - Returns: the notice, which `onDurable` does not get then; nil when nothing was done.
+    /// - Returns: The notice, instead of passing it to `onDurable`; nil if nothing was written.
     func writeHere(bytesMax: Int) -> DurableNotice? {
         let work = monitor.withLock { state -> ([Batch], generation: UInt64)? in
             guard !state.isWriting, state.request == nil, !state.isClosing, state.queuedBytes <= bytesMax else {
@@ -117,14 +117,14 @@ final class LogWriter: @unchecked Sendable {
         return notice
     }
 
-    private func write(_ batches: [Batch], generation: UInt64, tell: (DurableNotice) -> Void) {
+    private func write(_ batches: [Batch], generation: UInt64, notify: (DurableNotice) -> Void) {
         do throws(WALError) {
             try selectKey()
             var space = newestSegmentSpace()
             for queued in batches {
                 var batch = key?.seal(queued) ?? queued
                 if space.isFull(before: batch, limit: options.segmentBytesMax) {
-                    try flush(generation: generation, tell: tell)
+                    try flush(generation: generation, notify: notify)
                     try roll()
                     space = newestSegmentSpace()
                     try selectKey()
@@ -135,12 +135,12 @@ final class LogWriter: @unchecked Sendable {
                 space.end += UInt64(batch.bytes.readableBytes)
                 space.isEmpty = false
             }
-            try flush(generation: generation, tell: tell)
+            try flush(generation: generation, notify: notify)
         } catch {
             pending.removeAll()
             pendingBytes = 0
             fail(error)
-            tell(DurableNotice(result: .failure(error), generation: generation))
+            notify(DurableNotice(result: .failure(error), generation: generation))
         }
     }
 
@@ -152,39 +152,34 @@ final class LogWriter: @unchecked Sendable {
         let (segment, layout) = monitor.withLock { ($0.segments[$0.segments.count - 1], $0.layout) }
         guard segment.first != keyedSegment || key?.masterID != master?.id else { return }
         var scanner = try scan.scanner(of: segment, layout: layout, from: segment.beginning.offset)
-        let first: Batch?
-        do throws(DiskError) { first = try scanner.nextWithRows() } catch { throw WALError(error) }
+        let first = try scanner.nextWithRows()
         if let first, first.keyID != master?.id || first.header.encryption == .masterKey { try roll() }
         key = master.map(SegmentKey.init)
         keyedSegment = monitor.withLock { $0.segments.last?.first }
     }
 
-    private func newestSegmentSpace() -> SegmentSpace {
+    private func newestSegmentSpace() -> SegmentUsage {
         monitor.withLock { state in
             let segment = state.segments[state.segments.count - 1]
-            return SegmentSpace(end: segment.end, isEmpty: segment.isEmpty, isSealed: segment.sealedAt != nil)
+            return SegmentUsage(end: segment.end, isEmpty: segment.isEmpty, isSealed: segment.sealedAt != nil)
         }
     }
 
-    /// Writes and syncs `pending`, publishes it, and gives notice.
-    private func flush(generation: UInt64, tell: (DurableNotice) -> Void) throws(WALError) {
+    /// Writes and syncs the pending batches, records them in the shared state, and reports the durable LSN.
+    private func flush(generation: UInt64, notify: (DurableNotice) -> Void) throws(WALError) {
         guard let newest = pending.last else { return }
         let offset = newestSegmentSpace().end
         var buffers = pending.map(\.bytes)
         let end = offset + buffers.reduce(0) { $0 + UInt64($1.readableBytes) }
         if end > zeroedEnd { zeroedEnd = end + padding(after: end, in: &buffers) }
         let start = ContinuousClock.now
-        do throws(DiskError) {
-            try file.write(buffers, at: offset)
-            if options.fsync { try file.syncData() }
-        } catch {
-            throw WALError(error)
-        }
+        try file.write(buffers, at: offset)
+        if options.fsync { try file.syncData() }
         let time = ContinuousClock.now - start
         monitor.withLock { $0.publish(pending, queuedBytes: pendingBytes, time: time, options: options) }
         pending.removeAll(keepingCapacity: true)
         pendingBytes = 0
-        tell(DurableNotice(result: .success(newest.last), generation: generation))
+        notify(DurableNotice(result: .success(newest.last), generation: generation))
     }
 
     private func padding(after end: UInt64, in buffers: inout [ByteBuffer]) -> UInt64 {
@@ -194,25 +189,21 @@ final class LogWriter: @unchecked Sendable {
         return length
     }
 
-    /// Ends the newest segment and begins the next one.
+    /// Seals the active segment and creates the next one.
     private func roll() throws(WALError) {
         let (full, history, durable) = monitor.withLock { state in
             (state.segments[state.segments.count - 1], state.written, state.durable)
         }
         var segment = full
-        do throws(DiskError) {
-            if segment.sealedAt == nil { try store.seal(&segment, file: file, history: history) }
-            let header = SegmentHeader(
-                first: durable.next, previousTerm: segment.lastTerm, created: options.nowSeconds, history: history)
-            let created = try store.create(header)
-            file = created.file
-            zeroedEnd = 0
-            monitor.withLock { state in
-                state.segments[state.segments.count - 1] = segment
-                state.segments.append(created.segment)
-            }
-        } catch {
-            throw WALError(error)
+        if segment.sealedAt == nil { try store.seal(&segment, file: file, history: history) }
+        let header = SegmentHeader(
+            first: durable.next, previousTerm: segment.lastTerm, created: options.nowSeconds, history: history)
+        let created = try store.create(header)
+        file = created.file
+        zeroedEnd = 0
+        monitor.withLock { state in
+            state.segments[state.segments.count - 1] = segment
+            state.segments.append(created.segment)
         }
     }
 
@@ -221,7 +212,7 @@ final class LogWriter: @unchecked Sendable {
         monitor.withLock { $0.failure = $0.failure ?? error }
     }
 
-    func carryOut(_ request: Request) throws(WALError) {
+    func execute(_ request: BlockingRequest) throws(WALError) {
         if let failure = monitor.withLock({ $0.failure }) { throw .failed(cause: failure) }
         switch request {
         case .truncate(let after): try truncate(after: after)
@@ -229,9 +220,8 @@ final class LogWriter: @unchecked Sendable {
         }
     }
 
-    private func answer(_ request: Request) {
-        let outcome: Result<Void, WALError>
-        do throws(WALError) { outcome = .success(try carryOut(request)) } catch { outcome = .failure(error) }
+    private func answer(_ request: BlockingRequest) {
+        let outcome = Result { () throws(WALError) in try execute(request) }
         monitor.withLock { state in
             state.request = nil
             state.outcome = outcome
@@ -242,7 +232,7 @@ final class LogWriter: @unchecked Sendable {
 }
 
 /// How full the newest segment is.
-private struct SegmentSpace {
+private struct SegmentUsage {
     var end: UInt64
     var isEmpty: Bool
     let isSealed: Bool

@@ -1,97 +1,74 @@
 import ClusterCore
 import Cryptography
+import Glibc
 import NIOCore
 
-#if canImport(Darwin)
-    import Darwin
-#elseif canImport(Musl)
-    import Musl
-#else
-    import Glibc
-#endif
-
-/// Reads what there is of a segment file when the log is opened.
+/// Loads and validates one segment file during recovery.
 struct SegmentLoader {
     let store: SegmentStore
 
-    struct Loaded {
+    struct LoadedSegment {
         var segment: Segment
-        /// After its last entry.
-        let history: History
+        /// The GTID history after the segment's last entry.
+        let history: GTIDHistory
         let file: any DiskFile
-        /// What follows the last valid batch and should not.
-        let damage: Damage?
+        /// Corrupt data after the segment's last valid batch, if any.
+        let damage: Corruption?
     }
 
-    struct Damage: Error {
+    struct Corruption: Error {
         let offset: UInt64
-        /// Up to the last byte that is not zero.
+        /// The length of the corrupt region, up to its last non-zero byte.
         let bytes: UInt64
         let reason: String
     }
 
     private static let windowBytes = 1 << 20
 
-    /// Damage alone means that not even the header can be read.
-    func load(_ first: LSN) throws(WALError) -> Result<Loaded, Damage> {
-        let file: any DiskFile
-        let size: UInt64
-        let beginning: ByteBuffer
-        do throws(DiskError) {
-            file = try store.open(first)
-            size = try file.size()
-            let block = try file.read(at: 0, length: SegmentHeader.blockBytes)
-            let length = SegmentHeader.headerBytes(firstBlock: block)
-            beginning = length > block.readableBytes ? try file.read(at: 0, length: length) : block
-        } catch {
-            throw WALError(error)
-        }
+    /// Loads the segment that starts at `first`. Returns a failure if even its header is corrupt.
+    func load(_ first: LSN) throws(WALError) -> Result<LoadedSegment, Corruption> {
+        let file = try store.open(first)
+        let size = try file.size()
+        let beginning = try SegmentHeader.bytes(in: file)
         let header: SegmentHeader
-        do throws(SegmentHeader.Fault) {
+        do throws(SegmentHeader.DecodingFailure) {
             header = try SegmentHeader(reading: beginning)
         } catch {
             switch error {
-            case .damaged(let reason): return .failure(Damage(offset: 0, bytes: size, reason: reason))
+            case .damaged(let reason): return .failure(Corruption(offset: 0, bytes: size, reason: reason))
             case .newerVersion(let version): throw .newerFormat(path: store.path(first), version: version)
             }
         }
         guard header.first == first, size >= UInt64(header.headerBytes) else {
-            return .failure(Damage(offset: 0, bytes: size, reason: "its header is that of another file"))
+            return .failure(Corruption(offset: 0, bytes: size, reason: "its header belongs to another segment"))
         }
         if let sealed = try loadSealed(header, file, size: size) { return .success(sealed) }
         return .success(try scan(header, file, size: size))
     }
 
-    /// A full segment by its trailer; nil when it has none.
+    /// Loads a sealed segment from its trailer; nil if it has no valid trailer.
     private func loadSealed(
         _ header: SegmentHeader, _ file: any DiskFile, size: UInt64
-    ) throws(WALError) -> Loaded? {
+    ) throws(WALError) -> LoadedSegment? {
         let footBytes = UInt64(SegmentTrailer.footBytes)
         guard size >= UInt64(header.headerBytes) + footBytes else { return nil }
-        do throws(DiskError) {
-            let foot = try file.read(at: size - footBytes, length: Int(footBytes))
-            guard let length = SegmentTrailer.length(foot: foot), UInt64(length) <= size else { return nil }
-            let start = size - UInt64(length)
-            guard let trailer = SegmentTrailer(reading: try file.read(at: start, length: length)),
-                trailer.describes(header, end: start), let point = trailer.index.points.indices.last
-            else { return nil }
-            var segment = Segment(header: header, fileBytes: size)
-            segment.adopt(trailer)
-            return Loaded(segment: segment, history: trailer.index.history(at: point), file: file, damage: nil)
-        } catch {
-            throw WALError(error)
-        }
+        let foot = try file.read(at: size - footBytes, length: Int(footBytes))
+        guard let length = SegmentTrailer.length(foot: foot), UInt64(length) <= size else { return nil }
+        let trailer = try file.read(at: size - UInt64(length), length: length)
+        guard let segment = SegmentTrailer.decode(trailer, header: header, fileBytes: size) else { return nil }
+        return LoadedSegment(
+            segment: segment, history: segment.start(for: segment.last.next).history, file: file, damage: nil)
     }
 
-    /// A segment by its batches, each verified.
-    private func scan(_ header: SegmentHeader, _ file: any DiskFile, size: UInt64) throws(WALError) -> Loaded {
+    /// Loads a segment by reading and verifying every batch.
+    private func scan(_ header: SegmentHeader, _ file: any DiskFile, size: UInt64) throws(WALError) -> LoadedSegment {
         var segment = Segment(header: header, fileBytes: size)
         var history = header.history
-        // Nothing is decrypted here: a key that is missing must never look like damage, which is cut off.
+        // Scan without decrypting: a missing key must never be mistaken for corruption, which is truncated.
         var scanner = BatchScanner(file, from: segment.end, to: size, windowBytes: Self.windowBytes, cipher: nil)
         var keys: Set<KeyID> = []
-        var fault: BatchFault?
-        do throws(BatchScanner.Fault) {
+        var fault: BatchDecodingError?
+        do throws(WALError) {
             while let batch = try scanner.nextStored() {
                 guard batch.first == segment.last.next, batch.term >= segment.lastTerm else {
                     fault = .discontinuous(expected: segment.last.next, found: batch.first, term: batch.term)
@@ -101,50 +78,33 @@ struct SegmentLoader {
                 segment.take(batch.header, history: &history, indexIntervalBytes: store.options.indexIntervalBytes)
             }
         } catch {
-            switch error {
-            case .disk(let error): throw WALError(error)
-            case .batch(.newerVersion(let version)):
+            guard case .invalidBatch(let found) = error else { throw error }
+            if case .newerVersion(let version) = found {
                 throw .newerFormat(path: store.path(header.first), version: UInt32(version))
-            case .batch(let error): fault = error
             }
+            fault = found
         }
         if let unknown = keys.first(where: { store.options.cipher?.knows($0) != true }) {
             throw .unknownKey(path: store.path(header.first), key: unknown)
         }
-        var damage: Damage?
+        var damage: Corruption?
         if let fault, let bytes = try bytesInUse(file, from: segment.end, to: size) {
-            damage = Damage(offset: segment.end, bytes: bytes, reason: fault.description)
+            damage = Corruption(offset: segment.end, bytes: bytes, reason: fault.description)
         }
-        return Loaded(segment: segment, history: history, file: file, damage: damage)
+        return LoadedSegment(segment: segment, history: history, file: file, damage: damage)
     }
 
-    /// How far the last byte lies from `start` that is not zero; nil when all are.
+    /// The length of the file region from `start` to its last non-zero byte; nil if it is all zeros.
     private func bytesInUse(_ file: any DiskFile, from start: UInt64, to end: UInt64) throws(WALError) -> UInt64? {
         var offset = start
         var result: UInt64?
-        do throws(DiskError) {
-            while offset < end {
-                let chunk = try file.read(at: offset, length: Int(min(UInt64(Self.windowBytes), end - offset)))
-                if chunk.readableBytes == 0 { break }
-                if let used = chunk.bytesInUse { result = offset - start + UInt64(used) }
-                offset += UInt64(chunk.readableBytes)
-            }
-        } catch {
-            throw WALError(error)
+        while offset < end {
+            let chunk = try file.read(at: offset, length: Int(min(UInt64(Self.windowBytes), end - offset)))
+            if chunk.readableBytes == 0 { break }
+            if let used = chunk.bytesInUse { result = offset - start + UInt64(used) }
+            offset += UInt64(chunk.readableBytes)
         }
         return result
-    }
-}
-
-extension Segment {
-    fileprivate mutating func adopt(_ trailer: SegmentTrailer) {
-        index = trailer.index
-        end = trailer.end
-        last = trailer.last
-        termRuns = trailer.termRuns
-        memberships = trailer.memberships
-        sealedAt = trailer.sealedAt
-        appendedMs = trailer.sealedAt * 1_000
     }
 }
 
@@ -153,7 +113,7 @@ extension ByteBuffer {
     fileprivate var bytesInUse: Int? {
         withUnsafeReadableBytes { bytes in
             guard let start = bytes.baseAddress else { return nil }
-            // A chunk of zeros equals itself shifted by one.
+            // Fast test for all zeros: the first byte is zero, and the buffer equals itself shifted by one byte.
             if bytes[0] == 0, memcmp(start, start + 1, bytes.count - 1) == 0 { return nil }
             return bytes.lastIndex { $0 != 0 }.map { $0 + 1 }
         }

@@ -1,37 +1,38 @@
 import ClusterCore
+import Glibc
 import NIOCore
 
 /// The segment files of one directory: naming, creating, sealing, removing. Holds no descriptor.
 struct SegmentStore: Sendable {
     let disk: any Disk
     let directory: String
-    let options: Log.Options
+    let options: WALOptions
 
     private static let unfinished = ".tmp"
 
     func path(_ first: LSN) -> String { directory + "/" + Segment.name(first) }
 
-    /// The first LSNs of all segments, ascending. Changes nothing: a reader may look while the log is being written.
-    func list() throws(DiskError) -> [LSN] {
+    /// The first LSNs of all segment files, ascending. Read-only, so it is safe while the log is being written.
+    func list() throws(WALError) -> [LSN] {
         try disk.list(directory).compactMap { Segment.first(named: $0) }.sorted()
     }
 
-    /// Removes what a crash left half made. For the log's owner, before anything is created.
-    func removeUnfinished() throws(DiskError) {
+    /// Removes temporary segment files left by a crash. Only the log's owner may call it, before creating segments.
+    func removeUnfinished() throws(WALError) {
         for name in try disk.list(directory) where name.hasSuffix(".wal" + Self.unfinished) {
             try disk.remove(directory + "/" + name)
         }
     }
 
-    /// Newest first, as ``remove(_:)`` wants it.
+    /// Removes all segments, newest first, so that a crash leaves a prefix of the log.
     func removeAll() throws(WALError) {
-        do throws(DiskError) { try remove(try list().reversed()) } catch { throw WALError(error) }
+        try remove(try list().reversed())
     }
 
-    func open(_ first: LSN) throws(DiskError) -> any DiskFile { try disk.open(path(first), creating: false) }
+    func open(_ first: LSN) throws(WALError) -> any DiskFile { try disk.open(path(first), creating: false) }
 
-    /// Creates a segment under another name, and renames it when its header is durable: a segment file always has one.
-    func create(_ header: SegmentHeader) throws(DiskError) -> (file: any DiskFile, segment: Segment) {
+    /// Creates a segment under a temporary name and renames it once synced, so that a segment file always has a header.
+    func create(_ header: SegmentHeader) throws(WALError) -> (file: any DiskFile, segment: Segment) {
         let path = path(header.first)
         let unfinished = try disk.open(path + Self.unfinished, creating: true)
         try unfinished.write([header.encoded()], at: 0)
@@ -39,41 +40,40 @@ struct SegmentStore: Sendable {
         if options.fsync { try unfinished.syncAll() }
         try disk.rename(path + Self.unfinished, to: path)
         if options.fsync { try disk.syncDirectory(directory) }
-        // Once more, so that errors speak of it by its name.
+        // Reopen the file, so that errors show its final name.
         let file = try disk.open(path, creating: false)
         return (file, Segment(header: header, fileBytes: try file.size()))
     }
 
-    func reserve(_ file: any DiskFile) throws(DiskError) {
+    func reserve(_ file: any DiskFile) throws(WALError) {
         if options.reservesSpace { try file.reserve(UInt64(options.segmentBytesMax)) }
     }
 
-    /// Puts the trailer behind the batches and gives the rest of the reserved space back.
-    func seal(_ segment: inout Segment, file: any DiskFile, history: History) throws(DiskError) {
+    /// Seals a segment: appends the trailer and releases unused preallocated space.
+    func seal(_ segment: inout Segment, file: any DiskFile, history: GTIDHistory) throws(WALError) {
         let sealedAt = options.nowSeconds
-        let trailer = SegmentTrailer(of: segment, history: history, sealedAt: sealedAt)
-        let bytes = trailer.encoded()
+        // A final index point records the GTID history with which the next segment begins.
+        segment.index.add(lsn: segment.last.next, offset: segment.end, history: history)
+        let bytes = SegmentTrailer.encode(segment, sealedAt: sealedAt)
         try file.write([bytes], at: segment.end)
         try file.truncate(to: segment.end + UInt64(bytes.readableBytes))
         if options.fsync { try file.syncAll() }
-        segment.index = trailer.index
         segment.sealedAt = sealedAt
         segment.fileBytes = segment.end + UInt64(bytes.readableBytes)
     }
 
-    /// Cuts a segment's file to its first `end` bytes, durably; what follows reads as zeros, so that nothing that
-    /// lay there can be taken for a batch later.
-    func cut(_ file: any DiskFile, to end: UInt64) throws(DiskError) {
+    /// Durably truncates a segment file to `end` bytes. The rest reads as zeros, so that stale batches cannot reappear.
+    func truncate(_ file: any DiskFile, to end: UInt64) throws(WALError) {
         try file.truncate(to: end)
         try reserve(file)
         if options.fsync { try file.syncAll() }
     }
 
-    /// Writes a part of a file once more, as it was read, and syncs it.
+    /// Rewrites a range of a file with its own contents, and syncs it.
     ///
-    /// What a process finds in a file may be in memory alone: its predecessor died before the sync, or the sync failed. After a failed
-    /// sync the kernel calls the pages clean, so another sync alone would succeed without writing them.
-    func confirm(_ file: any DiskFile, from start: UInt64, to end: UInt64) throws(DiskError) {
+    /// The data may exist only in the page cache, if the previous process died before its sync or the sync failed.
+    /// After a failed sync the kernel marks the pages clean, so another sync alone would not write them.
+    func rewriteAndSync(_ file: any DiskFile, from start: UInt64, to end: UInt64) throws(WALError) {
         guard options.fsync else { return }
         var offset = start
         while offset < end {
@@ -89,10 +89,45 @@ struct SegmentStore: Sendable {
     private static let windowBytes: UInt64 = 1 << 20
 
     /// Removes segments, each durably before the next: a crash leaves no gap whatever order the file system chooses.
-    func remove(_ firsts: [LSN]) throws(DiskError) {
+    func remove(_ firsts: [LSN]) throws(WALError) {
         for first in firsts {
             try disk.remove(path(first))
             if options.fsync { try disk.syncDirectory(directory) }
         }
     }
+}
+
+/// How the log uses disk and memory.
+public struct WALOptions: Sendable {
+    /// The size at which the log rolls to a new segment. Only a single larger batch can exceed it.
+    public var segmentBytesMax = 64 << 20
+    /// Whether writes are synced. Disable only in tests and benchmarks: nothing then survives a power loss.
+    public var fsync = true
+    /// Whether to preallocate each segment, so that a full disk is detected at its creation and not during a
+    /// commit.
+    public var reservesSpace = true
+    /// How many zeros to write ahead of the batches whenever a write extends the used part of a segment. Syncs
+    /// within that region then need no file system journal commit.
+    public var zeroAheadBytes = 256 << 10
+    /// How much memory recently appended batches may use beyond those that are not durable yet.
+    public var cacheBytesMax = 16 << 20
+    /// How many bytes may wait for the disk before ``Log/append(_:)`` refuses.
+    public var queueBytesMax = 64 << 20
+    /// The most bytes that one group commit syncs, which bounds latency under load.
+    public var groupBytesMax = 16 << 20
+    /// The distance in bytes between points of a segment's sparse index.
+    public var indexIntervalBytes = 256 << 10
+    /// How many segments are kept open for reading.
+    public var openFilesMax = 16
+    /// Encrypts the transactions in segment files; nil stores them unencrypted.
+    public var cipher: LogCipher?
+    /// The clock, in milliseconds since 1970.
+    public var nowMs: @Sendable () -> UInt64 = {
+        var now = timespec()
+        clock_gettime(CLOCK_REALTIME, &now)
+        return UInt64(max(0, now.tv_sec)) * 1_000 + UInt64(now.tv_nsec) / 1_000_000
+    }
+    var nowSeconds: UInt64 { nowMs() / 1_000 }
+
+    public init() {}
 }

@@ -1,10 +1,10 @@
 import NIOCore
 
-/// How the content of a bulk frame is written. The numbers are on the wire.
+/// The encoding of a bulk frame's content. The raw values are part of the wire format.
 enum BulkEncoding: UInt8, Sendable, CaseIterable {
-    /// One payload, as it was handed over.
+    /// The frame holds one payload, without link compression.
     case stored = 0
-    /// A piece of the session's zstd stream; decompressed, it holds payloads, each behind its length as u32.
+    /// The frame holds a chunk of the session's zstd stream, which decompresses to payloads with u32 length prefixes.
     case zstd = 1
 }
 
@@ -25,7 +25,7 @@ struct BulkFrame: Equatable, Sendable {
     var rawBytes: Int
     var content: ByteBuffer
 
-    /// The header alone; the content follows it uncopied.
+    /// Encodes only a bulk frame's header, so that the content can follow without being copied.
     static func header(sequence: UInt64, form: BulkEncoding, cost: Int, rawBytes: Int) -> ByteBuffer {
         var buffer = ByteBuffer()
         buffer.reserveCapacity(headerByteCount)
@@ -33,15 +33,34 @@ struct BulkFrame: Equatable, Sendable {
         return buffer
     }
 
-    init(sequence: UInt64, form: BulkEncoding, cost: Int, rawBytes: Int, content: ByteBuffer) {
-        self.sequence = sequence
-        self.form = form
-        self.cost = cost
-        self.rawBytes = rawBytes
-        self.content = content
-    }
+}
 
-    /// - Parameter rawBytesMax: how much the content may be when it is decompressed.
+/// A fatal error in a bulk session. Its connections are closed, and data in flight is resent in the next session.
+enum BulkError: Error, Equatable, CustomStringConvertible {
+    case malformed(String)
+    /// A frame's sequence number is a duplicate, or implausibly far ahead.
+    case outOfOrder(sequence: UInt64, expected: UInt64)
+    /// The sender exceeded its flow control credit.
+    case overdrawn(cost: UInt64, limit: UInt64)
+    case decompression(String)
+    case compression(String)
+    /// The ``BulkPayloads`` could not convert a payload.
+    case content(String)
+
+    var description: String {
+        switch self {
+        case .malformed(let what): "malformed: \(what)"
+        case .outOfOrder(let sequence, let expected): "bulk frame \(sequence) where \(expected) is the next"
+        case .overdrawn(let cost, let limit): "\(cost) bytes were sent on a credit of \(limit)"
+        case .decompression(let what): "bulk data cannot be decompressed: \(what)"
+        case .compression(let what): "bulk data cannot be compressed: \(what)"
+        case .content(let what): "bulk data cannot be unpacked: \(what)"
+        }
+    }
+}
+
+extension BulkFrame {
+    /// - Parameter rawBytesMax: The limit on the content's decompressed size.
     init(_ payload: ByteBuffer, rawBytesMax: Int) throws(BulkError) {
         var payload = payload
         guard
@@ -53,31 +72,41 @@ struct BulkFrame: Equatable, Sendable {
         guard Int(cost) >= payload.readableBytes else {
             throw .malformed("a bulk frame that costs less than its length")
         }
-        if form == .stored, Int(rawBytes) != payload.readableBytes { throw .malformed("a stored frame of two lengths") }
+        if form == .stored, Int(rawBytes) != payload.readableBytes {
+            throw .malformed("an uncompressed frame whose lengths differ")
+        }
         self.init(sequence: sequence, form: form, cost: Int(cost), rawBytes: Int(rawBytes), content: payload)
     }
 }
 
-/// Why a bulk session can't go on. Its connections are closed; what was under way is sent again in the next.
-enum BulkError: Error, Equatable, CustomStringConvertible {
-    case malformed(String)
-    /// A frame that came before, or that no honest sender can have sent yet.
-    case outOfOrder(sequence: UInt64, expected: UInt64)
-    /// More than the credit allows.
-    case overdrawn(cost: UInt64, limit: UInt64)
-    case decompression(String)
-    case compression(String)
-    /// What the payloads' owner said about them.
-    case content(String)
+/// Restores the order of a bulk session's frames, which arrive on several streams.
+///
+/// Memory is bounded because frames are checked against the receiver's credit first.
+struct FrameReorderBuffer: Sendable {
+    private(set) var next: UInt64 = 0
+    private var waiting: [UInt64: BulkFrame] = [:]
+    /// The credit used by buffered out-of-order frames.
+    private(set) var waitingBytes = 0
+    /// A frame further ahead of the expected sequence number than this is a protocol error.
+    static let waitingFramesMax = 65_536
 
-    var description: String {
-        switch self {
-        case .malformed(let what): "malformed: \(what)"
-        case .outOfOrder(let sequence, let expected): "bulk frame \(sequence) where \(expected) is the next"
-        case .overdrawn(let cost, let limit): "\(cost) bytes were sent on a credit of \(limit)"
-        case .decompression(let what): "bulk can't be decompressed: \(what)"
-        case .compression(let what): "bulk can't be compressed: \(what)"
-        case .content(let what): "bulk can't be unpacked: \(what)"
+    /// Adds a frame and returns all frames that can now be delivered in order.
+    mutating func insert(_ frame: BulkFrame) throws(BulkError) -> [BulkFrame] {
+        guard frame.sequence >= next, waiting[frame.sequence] == nil,
+            frame.sequence - next <= UInt64(FrameReorderBuffer.waitingFramesMax)
+        else { throw .outOfOrder(sequence: frame.sequence, expected: next) }
+        guard frame.sequence == next else {
+            waiting[frame.sequence] = frame
+            waitingBytes += frame.cost
+            return []
         }
+        var ready = [frame]
+        next += 1
+        while let following = waiting.removeValue(forKey: next) {
+            waitingBytes -= following.cost
+            ready.append(following)
+            next += 1
+        }
+        return ready
     }
 }

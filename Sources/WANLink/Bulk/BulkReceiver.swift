@@ -2,56 +2,65 @@ import ClusterCore
 import Logging
 import NIOCore
 
-/// Takes in the bulk that one peer sends: a session over one or several streams, put into order, decompressed, and handed
-/// on. Gives the peer as much credit as the window and the owner's backlog allow.
+/// What a ``BulkReceiver`` needs from the network that it belongs to, all on the event loop.
+protocol BulkReceiverOwner: AnyObject {
+    var eventLoop: any EventLoop { get }
+    /// Delivered bulk bytes that the application still holds.
+    var bulkHeldBytes: Int { get }
+    /// Why the application accepts no bulk data at present; nil if it does.
+    var bulkObstacle: String? { get }
+    func deliver(bulk payload: ByteBuffer, from peer: NodeNumber)
+}
+
+/// Receives one peer's bulk session: reorders the frames from its streams, decompresses them and delivers the payloads.
+/// Grants the peer as much flow control credit as the window and the local backlog allow.
 ///
-/// All state is confined to the loop; decompressing is not.
+/// All state is confined to the event loop. Decompression runs on worker threads.
 final class BulkReceiver {
-    private struct Waiting {
+    private struct QueuedFrame {
         var frame: BulkFrame
         var session: UInt64
-        /// Nil for what is not compressed.
+        /// The session's decompressor; nil for an uncompressed frame.
         var decompressor: StreamDecompressor?
     }
 
     let peer: NodeNumber
-    private weak var network: PeerNetwork?
+    private weak var network: (any BulkReceiverOwner)?
     private let logger: Logger
     private let rawBytesMax: Int
-    private let windowBytes: Int
     private let payloads: any BulkPayloads
 
     private var session: UInt64 = 0
     private var streams: [UInt8: PeerConnection] = [:]
     private var streamsWanted = 0
-    private var isComplete = false
-    private var grant: CreditGrant
-    private var reassembly = Reassembly()
+    private var grant: ReceiverCredit
+    private var reassembly = FrameReorderBuffer()
     private var decompressor: StreamDecompressor?
-    /// In order, across sessions: what an earlier one brought in full is not asked for again.
-    private var queue = CircularBuffer<Waiting>()
-    /// Of `queue`, what belongs to sessions that have ended.
+    /// Ordered frames that await delivery. They outlive their session, so that they need not be sent again.
+    private var queue = CircularBuffer<QueuedFrame>()
+    /// The bytes in `queue` that belong to closed sessions.
     private var staleBytes = 0
     private var isWorking = false
 
-    init(from peer: NodeNumber, network: PeerNetwork) {
+    init(
+        from peer: NodeNumber, network: any BulkReceiverOwner, frameBytesMax: Int, windowBytes: Int,
+        payloads: any BulkPayloads, logger: Logger
+    ) {
         self.peer = peer
         self.network = network
-        let configuration = network.configuration
-        logger = configuration.logger
-        rawBytesMax = 2 * configuration.bulkFrameBytesMax
-        windowBytes = configuration.windowBytes
-        payloads = configuration.payloads
-        grant = CreditGrant(windowBytes: windowBytes)
+        self.logger = logger
+        self.payloads = payloads
+        rawBytesMax = 2 * frameBytesMax
+        grant = ReceiverCredit(windowBytes: windowBytes)
     }
 
-    var lines: [PeerConnection] { Array(streams.values) }
-    /// Whether all streams of the session are there.
-    var isConnected: Bool { isComplete }
+    var connections: [PeerConnection] { Array(streams.values) }
+    /// Whether all streams of the bulk session are connected.
+    var isConnected: Bool { streamsWanted > 0 && streams.count == streamsWanted }
 
     // MARK: The session
 
-    /// Takes in an accepted connection; the first one with another session id ends the session before it.
+    /// Adds an accepted connection as a stream. A new session id closes the previous session.
     func add(_ connection: PeerConnection) {
         guard let stream = connection.hello?.stream else { return connection.close(reason: "it names no bulk session") }
         if stream.session != session || streamsWanted == 0 {
@@ -60,33 +69,30 @@ final class BulkReceiver {
             streamsWanted = Int(stream.count)
         }
         guard Int(stream.count) == streamsWanted, streams[stream.index] == nil else {
-            return connection.close(reason: "stream \(stream.index) of its session is there already")
+            return connection.close(reason: "stream \(stream.index) of its session is already connected")
         }
         streams[stream.index] = connection
-        guard streams.count == streamsWanted else { return }
-        isComplete = true
-        tellCredit(first: true)
+        sendCredit(first: true)
     }
 
-    /// A connection is gone: with it its session, since what was on its way there is lost.
+    /// Ends the session of a closed connection, because its frames in flight are lost.
     func remove(_ connection: PeerConnection) {
         guard streams.values.contains(where: { $0 === connection }) else { return }
         end(reason: "another stream of its session is down")
     }
 
     func end(reason: String) {
-        let lines = lines
+        let connections = connections
         streams = [:]
         streamsWanted = 0
-        isComplete = false
         staleBytes = queue.reduce(0) { $0 + $1.frame.cost }
-        grant = CreditGrant(windowBytes: windowBytes)
-        reassembly = Reassembly()
+        grant = ReceiverCredit(windowBytes: grant.windowBytes)
+        reassembly = FrameReorderBuffer()
         decompressor = nil
-        for line in lines { line.close(reason: reason) }
+        for connection in connections { connection.close(reason: reason) }
     }
 
-    /// The peer is none any more: what it sent is dropped.
+    /// Ends the session and discards undelivered frames, after the peer was removed from the cluster.
     func abandon(reason: String) {
         end(reason: reason)
         queue.removeAll()
@@ -106,7 +112,7 @@ final class BulkReceiver {
             let frame = try BulkFrame(payload, rawBytesMax: rawBytesMax)
             try grant.receive(cost: frame.cost)
             for ready in try reassembly.insert(frame) {
-                queue.append(Waiting(frame: ready, session: session, decompressor: try context(for: ready)))
+                queue.append(QueuedFrame(frame: ready, session: session, decompressor: try context(for: ready)))
             }
         } catch { return fail(error) }
         advance()
@@ -116,10 +122,8 @@ final class BulkReceiver {
         switch frame.form {
         case .stored: return nil
         case .zstd:
-            if let decompressor { return decompressor }
-            let made = try StreamDecompressor()
-            decompressor = made
-            return made
+            if decompressor == nil { decompressor = try StreamDecompressor() }
+            return decompressor
         }
     }
 
@@ -132,10 +136,10 @@ final class BulkReceiver {
                 deliver([next.frame.content], of: next)
             }
         }
-        tellCredit()
+        sendCredit()
     }
 
-    private func start(_ waiting: Waiting, _ decompressor: StreamDecompressor) {
+    private func start(_ waiting: QueuedFrame, _ decompressor: StreamDecompressor) {
         isWorking = true
         let job = DecompressionJob(frame: waiting.frame, decompressor: decompressor, content: payloads)
         guard let network else { return }
@@ -151,7 +155,7 @@ final class BulkReceiver {
         switch result {
         case .success(let payloads): deliver(payloads, of: waiting)
         case .failure(let error):
-            // What follows in that session can't be decompressed either.
+            // After a decompression error, the later frames of the same zstd stream are unusable too.
             let failed = waiting.session
             queue.removeAll { $0.session == failed }
             staleBytes = queue.reduce(0) { $0 + ($1.session == session ? 0 : $1.frame.cost) }
@@ -160,44 +164,25 @@ final class BulkReceiver {
         advance()
     }
 
-    private func deliver(_ payloads: [ByteBuffer], of waiting: Waiting) {
+    private func deliver(_ payloads: [ByteBuffer], of waiting: QueuedFrame) {
         if waiting.session == session, streamsWanted > 0 {
             grant.take(cost: waiting.frame.cost)
         } else {
             staleBytes = max(0, staleBytes - waiting.frame.cost)
         }
         guard let network else { return }
-        for payload in payloads { network.delegate?.peerNetwork(network, bulk: payload, from: peer) }
+        for payload in payloads { network.deliver(bulk: payload, from: peer) }
     }
 
     // MARK: Credit
 
-    /// Call it when the owner holds less than before.
-    func tellCredit(first: Bool = false) {
-        guard isComplete, let network, let line = streams[0] else { return }
+    /// Sends the peer new flow control credit, if any is due. Call it when the local backlog shrinks.
+    func sendCredit(first: Bool = false) {
+        guard isConnected, let network, let connection = streams[0] else { return }
         let held = network.bulkHeldBytes + staleBytes
         guard let message = grant.next(heldBytes: held, obstacle: network.bulkObstacle, isFirst: first) else { return }
         var payload = ByteBuffer()
         message.write(to: &payload)
-        line.send(.credit, [payload])
-    }
-}
-
-/// What a worker does for a receiver.
-struct DecompressionJob: Sendable {
-    let frame: BulkFrame
-    let decompressor: StreamDecompressor
-    let content: any BulkPayloads
-
-    func run() throws(BulkError) -> [ByteBuffer] {
-        var raw = try decompressor.decompress(frame.content, rawBytes: frame.rawBytes)
-        var payloads: [ByteBuffer] = []
-        while raw.readableBytes > 0 {
-            guard let length = raw.readInteger(as: UInt32.self), let payload = raw.readSlice(length: Int(length)) else {
-                throw .malformed("a payload ends beyond its frame")
-            }
-            do { payloads.append(try content.pack(payload)) } catch { throw .content("\(error)") }
-        }
-        return payloads
+        connection.send(.credit, [payload])
     }
 }

@@ -1,37 +1,37 @@
 import NIOCore
 
-/// What a bulk sender tells the link it works for. On the loop.
+/// Callbacks from a ``BulkSender`` to its link, all on the event loop.
 protocol BulkSenderOwner: AnyObject {
-    /// The shortest of the control line's latest round trips; nil before the first.
+    /// The minimum recent round-trip time of the control connection; nil until one is measured.
     var roundTripMin: TimeAmount? { get }
-    /// The receiver has given its first credit: the session can be used.
+    /// The receiver has granted its first credit, so the bulk session can send.
     func bulkReady()
-    /// Half of the queue is free again, or credit has come.
+    /// The sender accepts payloads again: half of its queue is free and it has credit.
     func bulkWritable()
-    /// The session can't go on.
+    /// The bulk session failed and must be restarted.
     func bulkFailed(_ reason: String)
 }
 
-/// Sends the payloads for one peer in order over the streams of a session, as far as the receiver's credit and the sockets
-/// take them, and compresses them when the peer is far away.
+/// Sends bulk payloads to one peer over the streams of a session, limited by the receiver's credit and the socket
+/// buffers. Compresses them if the round-trip time is high.
 ///
-/// All state is confined to the loop; compressing is not.
+/// All state is confined to the event loop. Compression runs on worker threads.
 final class BulkSender {
     struct Settings {
         var compresses: Bool
-        /// Peers with such a round trip or a longer one are compressed for, those with less than half of it are not;
-        /// between the two it stays as it was. Zero compresses for all, even before a round trip is known.
-        var farFrom: TimeAmount
+        /// The round-trip time at which compression starts. It stops below half of this. Zero always compresses, even
+        /// before the first measurement.
+        var compressFromRoundTrip: TimeAmount
         var payloads: any BulkPayloads
-        /// Payloads that wait here, in bytes as they were handed over.
+        /// The limit on queued payload bytes, before link compression.
         var queueBytesMax: Int
-        /// Bytes that one socket has not taken.
-        var lineBytesMax: Int
+        /// The limit on unsent bytes per connection.
+        var connectionBytesMax: Int
     }
 
-    /// What is compressed as one piece, in bytes as handed over; more only when a single payload is larger.
+    /// The payload bytes compressed into one frame. Only a single larger payload exceeds this.
     static let pieceBytes = 256 << 10
-    /// How much a piece may be once it is expanded; what goes beyond stays compressed as it was.
+    /// The limit on one frame's payloads after expansion. Data beyond it keeps its stored compression.
     static let expandedBytesMax = 8 << 20
 
     private struct Payload {
@@ -39,31 +39,35 @@ final class BulkSender {
         var bytes: Int
     }
 
+    /// The sender's state that is discarded when a bulk session ends.
+    private struct SessionState {
+        var connections: [PeerConnection] = []
+        /// Whether the receiver's first credit message has arrived.
+        var hasCredit = false
+        var credit = SenderCredit()
+        var nextSequence: UInt64 = 0
+        var compressor: StreamCompressor?
+        var queue = CircularBuffer<Payload>()
+        var queuedBytes = 0
+        /// Whether a compression job is running, and the size of its input.
+        var isWorking = false
+        var workingBytes = 0
+        var owesWritable = false
+    }
+
     private let settings: Settings
     private let eventLoop: any EventLoop
     private weak var owner: (any BulkSenderOwner)?
-    private var lines: [PeerConnection] = []
-    /// What a worker brings back for an earlier session is dropped.
-    private var session = 0
+    private var session = SessionState()
+    /// Counts sessions, so that compression results for an earlier session can be discarded.
+    private var sessionID = 0
     private var peerDecompresses = false
     private var peerKnowsGroups = false
-    private var isReady = false
-    /// The receiver's first word has come.
-    private var hasCredit = false
-    private(set) var credit = CreditAccount()
-    private var nextSequence: UInt64 = 0
-    private var compressor: StreamCompressor?
     private var chooser = CompressionLevelChooser()
-    private var isFar = false
-    private var queue = CircularBuffer<Payload>()
-    private var queuedBytes = 0
-    /// A worker compresses; these bytes.
-    private var isWorking = false
-    private var workingBytes = 0
+    private var isDistant = false
     private var isAdvancing = false
-    /// Somebody hands payloads over right now and will see himself how much room there is.
-    private var isTaking = false
-    private var owesWritable = false
+    /// Set during `send`, whose caller checks the capacity itself and needs no writability callback.
+    private var isEnqueuing = false
     private(set) var counters = BulkCounters()
 
     init(_ settings: Settings, on eventLoop: any EventLoop, owner: any BulkSenderOwner) {
@@ -74,222 +78,184 @@ final class BulkSender {
 
     // MARK: The session
 
-    /// Begins a session on these connections, one a stream. It is ready when the receiver's first credit has come, which
-    /// may be before the last stream is up here.
+    var isReady: Bool { !session.connections.isEmpty && session.hasCredit }
+    var credit: SenderCredit { session.credit }
+
+    /// Starts a session with one connection per stream. It is ready once the receiver's first credit has arrived, which
+    /// may already be the case.
     ///
-    /// - Precondition: the session before it has been closed.
-    func open(_ lines: [PeerConnection]) {
-        precondition(self.lines.isEmpty, "a bulk session begins while another is open")
-        self.lines = lines
-        peerDecompresses = lines.allSatisfy { $0.welcome?.features.contains(.zstd) ?? false }
-        peerKnowsGroups = lines.allSatisfy { $0.welcome?.features.contains(.batchGroups) ?? false }
-        beginIfReady()
+    /// - Precondition: The previous session is closed.
+    func open(_ connections: [PeerConnection]) {
+        precondition(session.connections.isEmpty, "a bulk session begins while another is open")
+        session.connections = connections
+        peerDecompresses = connections.allSatisfy { $0.welcome?.features.contains(.zstd) ?? false }
+        peerKnowsGroups = connections.allSatisfy { $0.welcome?.features.contains(.batchGroups) ?? false }
+        if isReady { owner?.bulkReady() }
     }
 
-    /// Ends the session; what waits is dropped.
+    /// Ends the session and discards queued payloads.
     func close() {
-        session += 1
-        lines = []
-        isReady = false
-        hasCredit = false
-        credit = CreditAccount()
-        nextSequence = 0
-        compressor = nil
-        queue.removeAll()
-        queuedBytes = 0
-        isWorking = false
-        workingBytes = 0
-        owesWritable = false
+        sessionID += 1
+        session = SessionState()
     }
 
     func received(credit payload: ByteBuffer) {
         var payload = payload
         do throws(BulkError) {
-            credit.receive(try CreditMessage(from: &payload))
+            session.credit.receive(try CreditMessage(from: &payload))
         } catch { return fail(error) }
-        hasCredit = true
-        if !isReady { beginIfReady() }
+        let wasReady = isReady
+        session.hasCredit = true
+        if isReady, !wasReady { owner?.bulkReady() }
         advance()
-    }
-
-    private func beginIfReady() {
-        guard !lines.isEmpty, hasCredit else { return }
-        isReady = true
-        owner?.bulkReady()
     }
 
     private func fail(_ error: BulkError) { owner?.bulkFailed(error.description) }
 
     // MARK: Sending
 
-    private var unsentBytes: Int { lines.reduce(0) { $0 + $1.unsentBytes } }
-    private var queueRoom: Int { settings.queueBytesMax - queuedBytes - workingBytes - unsentBytes }
+    private var unsentBytes: Int { session.connections.reduce(0) { $0 + $1.unsentBytes } }
+    private var queueRoom: Int { settings.queueBytesMax - session.queuedBytes - session.workingBytes - unsentBytes }
 
-    /// How many bytes may be handed over until the queue's bound or the end of the credit is reached.
+    /// How many more payload bytes the send queue and the receiver's credit allow.
     var capacity: Int {
         guard isReady else { return 0 }
-        return max(0, min(queueRoom, credit.bytesLeft - queuedBytes - workingBytes))
+        return max(0, min(queueRoom, session.credit.bytesLeft - session.queuedBytes - session.workingBytes))
     }
 
-    /// What was handed over and no socket has taken.
-    var pendingBytes: Int { queuedBytes + workingBytes + unsentBytes }
+    /// Bytes accepted for sending but not yet written to a socket.
+    var pendingBytes: Int { session.queuedBytes + session.workingBytes + unsentBytes }
 
-    /// - Returns: false, and nothing is taken, when ``capacity`` is 0.
+    /// Queues a payload. Returns false and queues nothing if ``capacity`` is 0.
     func send(_ parts: [ByteBuffer], bytes: Int) -> Bool {
         guard capacity > 0 else {
-            owesWritable = true
+            session.owesWritable = true
             return false
         }
-        queue.append(Payload(parts: parts, bytes: bytes))
-        queuedBytes += bytes
-        isTaking = true
+        session.queue.append(Payload(parts: parts, bytes: bytes))
+        session.queuedBytes += bytes
+        isEnqueuing = true
         advance()
-        isTaking = false
+        isEnqueuing = false
         return true
     }
 
-    /// Goes on as far as it goes: call it when a socket or the credit has room again.
+    /// Sends as many queued payloads as possible. Call it when a socket becomes writable or credit arrives.
     func advance() {
-        // A socket that takes what it is given at once calls back here.
+        // A write can re-enter this method through the socket's writability callback.
         guard !isAdvancing else { return }
         isAdvancing = true
-        while isReady, !isWorking, !queue.isEmpty, credit.hasRoom, let line = freestLine() {
-            if compresses { startJob() } else { sendStored(on: line) }
+        while isReady, !session.isWorking, !session.queue.isEmpty, session.credit.hasRoom,
+            let connection = leastLoadedConnection()
+        {
+            if compresses { startJob() } else { sendStored(on: connection) }
         }
         isAdvancing = false
-        tellIfWritable()
+        notifyIfWritable()
     }
 
-    private func tellIfWritable() {
+    private func notifyIfWritable() {
         if capacity == 0 || queueRoom < settings.queueBytesMax / 2 {
-            if isReady { owesWritable = true }
-        } else if owesWritable, !isTaking {
-            owesWritable = false
+            if isReady { session.owesWritable = true }
+        } else if session.owesWritable, !isEnqueuing {
+            session.owesWritable = false
             owner?.bulkWritable()
         }
     }
 
-    /// The stream with the least unsent bytes, unless even that has enough.
-    private func freestLine() -> PeerConnection? {
-        guard let line = lines.min(by: { $0.unsentBytes < $1.unsentBytes }) else { return nil }
-        return line.unsentBytes < settings.lineBytesMax ? line : nil
+    /// The stream with the fewest unsent bytes; nil if all streams are full.
+    private func leastLoadedConnection() -> PeerConnection? {
+        guard let connection = session.connections.min(by: { $0.unsentBytes < $1.unsentBytes }) else { return nil }
+        return connection.unsentBytes < settings.connectionBytesMax ? connection : nil
     }
 
-    private func sendStored(on line: PeerConnection) {
-        let payload = queue.removeFirst()
-        queuedBytes -= payload.bytes
-        emit(.stored, payload.parts, cost: payload.bytes, rawBytes: payload.bytes, on: line)
+    private func sendStored(on connection: PeerConnection) {
+        let payload = session.queue.removeFirst()
+        session.queuedBytes -= payload.bytes
+        emit(.stored, payload.parts, cost: payload.bytes, rawBytes: payload.bytes, on: connection)
     }
 
-    private func emit(_ form: BulkEncoding, _ parts: [ByteBuffer], cost: Int, rawBytes: Int, on line: PeerConnection) {
-        let header = BulkFrame.header(sequence: nextSequence, form: form, cost: cost, rawBytes: rawBytes)
-        nextSequence += 1
-        credit.spend(cost)
+    private func emit(
+        _ form: BulkEncoding, _ parts: [ByteBuffer], cost: Int, rawBytes: Int, on connection: PeerConnection
+    ) {
+        let header = BulkFrame.header(sequence: session.nextSequence, form: form, cost: cost, rawBytes: rawBytes)
+        session.nextSequence += 1
+        session.credit.spend(cost)
         let wireBytes = parts.reduce(FrameHeader.byteCount + header.readableBytes) { $0 + $1.readableBytes }
         counters.add(rawBytes: rawBytes, wireBytes: wireBytes)
-        line.send(.bulk, [header] + parts)
+        connection.send(.bulk, [header] + parts)
     }
 
     // MARK: Compressing
 
-    /// Whether payloads are compressed now, and at which level.
-    var compressionLevel: Int? { isFar && settings.compresses && peerDecompresses ? chooser.level : nil }
+    /// The current zstd level; nil while payloads are not compressed.
+    var compressionLevel: Int? { isDistant && settings.compresses && peerDecompresses ? chooser.level : nil }
 
     private var compresses: Bool {
         guard settings.compresses, peerDecompresses else { return false }
-        guard settings.farFrom > .zero else {
-            isFar = true
+        guard settings.compressFromRoundTrip > .zero else {
+            isDistant = true
             return true
         }
         guard let roundTrip = owner?.roundTripMin else { return false }
-        if roundTrip >= settings.farFrom { isFar = true }
-        if roundTrip.nanoseconds < settings.farFrom.nanoseconds / 2 { isFar = false }
-        return isFar
+        if roundTrip >= settings.compressFromRoundTrip { isDistant = true }
+        if roundTrip.nanoseconds < settings.compressFromRoundTrip.nanoseconds / 2 { isDistant = false }
+        return isDistant
     }
 
     private func startJob() {
-        do throws(BulkError) { if compressor == nil { compressor = try StreamCompressor() } } catch {
+        do throws(BulkError) { if session.compressor == nil { session.compressor = try StreamCompressor() } } catch {
             return fail(error)
         }
-        guard let compressor else { return }
+        guard let compressor = session.compressor else { return }
         var payloads: [[ByteBuffer]] = []
-        isWorking = true
-        while let next = queue.first, payloads.isEmpty || workingBytes + next.bytes <= BulkSender.pieceBytes {
+        session.isWorking = true
+        while let next = session.queue.first,
+            payloads.isEmpty || session.workingBytes + next.bytes <= BulkSender.pieceBytes
+        {
             payloads.append(next.parts)
-            workingBytes += next.bytes
-            queuedBytes -= next.bytes
-            queue.removeFirst()
+            session.workingBytes += next.bytes
+            session.queuedBytes -= next.bytes
+            session.queue.removeFirst()
         }
         let job = CompressionJob(
             payloads: payloads, level: chooser.level, compressor: compressor, content: settings.payloads,
             groups: peerKnowsGroups)
-        let session = session
+        let id = sessionID
         let loopBound = NIOLoopBound(self, eventLoop: eventLoop)
-        CompressionThreads.run(on: eventLoop, bytes: workingBytes, job.run) { result, time in
-            loopBound.value.finished(result, time, session: session)
+        CompressionThreads.run(on: eventLoop, bytes: session.workingBytes, job.run) { result, time in
+            loopBound.value.finished(result, time, sessionID: id)
         }
     }
 
     private func finished(
-        _ result: Result<CompressionJob.Piece, BulkError>, _ time: TimeAmount, session: Int
+        _ result: Result<CompressionJob.CompressedChunk, BulkError>, _ time: TimeAmount, sessionID: Int
     ) {
-        guard session == self.session else { return }
-        isWorking = false
+        guard sessionID == self.sessionID else { return }
+        session.isWorking = false
         switch result {
         case .failure(let error): fail(error)
         case .success(let piece):
-            let cost = max(workingBytes, piece.content.readableBytes)
-            workingBytes = 0
-            guard let line = lines.min(by: { $0.unsentBytes < $1.unsentBytes }) else { return }
-            emit(.zstd, [piece.content], cost: cost, rawBytes: piece.rawBytes, on: line)
+            let cost = max(session.workingBytes, piece.content.readableBytes)
+            session.workingBytes = 0
+            guard let connection = session.connections.min(by: { $0.unsentBytes < $1.unsentBytes }) else { return }
+            emit(.zstd, [piece.content], cost: cost, rawBytes: piece.rawBytes, on: connection)
             chooser.note(
                 rawBytes: piece.rawBytes, wireBytes: piece.content.readableBytes, busy: time, now: .now(),
-                receiverLimits: !credit.hasRoom)
+                receiverLimits: !session.credit.hasRoom)
             advance()
         }
     }
 }
 
-/// What went over a link's bulk lines since it exists.
+/// The total bulk bytes sent on a link.
 public struct BulkCounters: Sendable, Equatable {
-    /// Before and after the link's compression; afterwards headers are included.
+    /// Bytes before and after link compression. `wireBytes` includes frame headers.
     public var rawBytes: UInt64 = 0
     public var wireBytes: UInt64 = 0
 
     mutating func add(rawBytes: Int, wireBytes: Int) {
         self.rawBytes += UInt64(rawBytes)
         self.wireBytes += UInt64(wireBytes)
-    }
-}
-
-/// What a worker does for a sender.
-struct CompressionJob: Sendable {
-    let payloads: [[ByteBuffer]]
-    let level: Int
-    let compressor: StreamCompressor
-    let content: any BulkPayloads
-    /// Whether the peer understands groups of batches.
-    let groups: Bool
-
-    struct Piece: Sendable {
-        var content: ByteBuffer
-        var rawBytes: Int
-    }
-
-    func run() throws(BulkError) -> Piece {
-        var parts: [ByteBuffer] = []
-        var rawBytes = 0
-        for payload in payloads {
-            let expanded: [ByteBuffer]
-            do {
-                expanded = try content.expand(
-                    payload, bytesMax: max(0, BulkSender.expandedBytesMax - rawBytes), groups: groups)
-            } catch { throw .content("\(error)") }
-            let length = expanded.reduce(0) { $0 + $1.readableBytes }
-            parts.append(ByteBuffer(integer: UInt32(length)))
-            parts += expanded
-            rawBytes += MemoryLayout<UInt32>.size + length
-        }
-        return Piece(content: try compressor.compress(parts, level: level, areSorted: groups), rawBytes: rawBytes)
     }
 }

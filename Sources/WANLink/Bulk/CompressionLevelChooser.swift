@@ -1,27 +1,25 @@
 import NIOCore
 
-/// Chooses the compression level by what was measured: as high as it pays, as long as compressing leaves the processor
-/// alone for more than half of the time. Time is wall time, so a machine that is busy with other things lowers the level
-/// too.
+/// Adapts the zstd level to measurements: raises it while the ratio improves and compression is busy for less than half
+/// of the time. It measures wall time, so other load on the machine also lowers the level.
 ///
-/// Higher levels are not always smaller (with sysbench's rows level 3 was larger than level 1), so each is tried, and
-/// left again when it does not pay.
+/// A higher level can compress worse (level 3 did on sysbench rows), so each is tried and dropped if it gains nothing.
 struct CompressionLevelChooser: Equatable, Sendable {
     static let ladder = [1, 3, 7, 9]
-    /// A change begins the stream's history anew, so it must not happen often.
+    /// The minimum time between level changes, each of which resets the zstd stream's history.
     static let dwell: TimeAmount = .seconds(2)
     static let retryAfter: TimeAmount = .seconds(60)
-    /// Less than this says nothing about the ratio.
+    /// The minimum sample size for a meaningful compression ratio.
     static let sampleRawBytesMin = 1 << 20
     static let busyMax = 0.5
-    /// The next step costs about three times the present one.
+    /// The busy fraction below which a higher level is tried. Each step costs about three times the CPU.
     static let busyForRaise = 0.15
     static let gainMin = 1.02
-    /// What the lowest level hardly shrinks is chance or compressed already: the higher ones only cost.
+    /// Below this compression ratio the data is random or already compressed, so higher levels are not tried.
     static let ratioMinForTrial = 1.05
 
     private var step = 0
-    /// The step to be tried next.
+    /// The index in `ladder` of the next level to try.
     private var trial = 1
     private var trialNotBefore: NIODeadline?
     private var ratios: [Double?] = Array(repeating: nil, count: ladder.count)
@@ -30,11 +28,11 @@ struct CompressionLevelChooser: Equatable, Sendable {
     private var wireBytes = 0
     private var busyNanoseconds: Int64 = 0
 
-    var level: Int { CompressionLevelChooser.ladder[step] }
+    var level: Int { Self.ladder[step] }
 
-    /// Takes in what a job did, and decides when it is time to.
+    /// Records a compression job, and reconsiders the level once the sample is large enough.
     ///
-    /// - Parameter receiverLimits: The other side takes no more: smaller bytes would gain nothing.
+    /// - Parameter receiverLimits: Whether the receiver is the bottleneck, so that a better ratio would gain nothing.
     mutating func note(
         rawBytes: Int, wireBytes: Int, busy: TimeAmount, now: NIODeadline, receiverLimits: Bool
     ) {
@@ -44,7 +42,7 @@ struct CompressionLevelChooser: Equatable, Sendable {
         self.wireBytes += wireBytes
         busyNanoseconds += busy.nanoseconds
         let elapsed = now - begin
-        guard elapsed >= CompressionLevelChooser.dwell, self.rawBytes >= CompressionLevelChooser.sampleRawBytesMin,
+        guard elapsed >= Self.dwell, self.rawBytes >= Self.sampleRawBytesMin,
             self.wireBytes > 0
         else {
             return
@@ -60,34 +58,34 @@ struct CompressionLevelChooser: Equatable, Sendable {
     }
 
     private mutating func decide(busyShare: Double, ratio: Double, now: NIODeadline, receiverLimits: Bool) {
-        if busyShare > CompressionLevelChooser.busyMax {
+        if busyShare > Self.busyMax {
             if step > 0 { step -= 1 }
             return pauseTrials(now)
         }
-        if let better = bestBelow(), let other = ratios[better], other * CompressionLevelChooser.gainMin > ratio {
+        if let better = bestBelow(), let other = ratios[better], other * Self.gainMin > ratio {
             trial = step + 1
             step = better
-            if trial >= CompressionLevelChooser.ladder.count { pauseTrials(now) }
+            if trial >= Self.ladder.count { pauseTrials(now) }
             return
         }
-        guard busyShare < CompressionLevelChooser.busyForRaise, !receiverLimits,
+        guard busyShare < Self.busyForRaise, !receiverLimits,
             trialNotBefore.map({ now >= $0 }) ?? true
         else {
             return
         }
-        guard ratio >= CompressionLevelChooser.ratioMinForTrial else { return }
+        guard ratio >= Self.ratioMinForTrial else { return }
         let next = max(trial, step + 1)
-        guard next < CompressionLevelChooser.ladder.count else { return pauseTrials(now) }
+        guard next < Self.ladder.count else { return pauseTrials(now) }
         step = next
         trial = next + 1
     }
 
     private mutating func pauseTrials(_ now: NIODeadline) {
-        trialNotBefore = now + CompressionLevelChooser.retryAfter
+        trialNotBefore = now + Self.retryAfter
         trial = step + 1
     }
 
-    /// The step below with the best ratio seen.
+    /// The index of the lower compression level with the best measured ratio.
     private func bestBelow() -> Int? {
         (0..<step).filter { ratios[$0] != nil }.max { (ratios[$0] ?? 0) < (ratios[$1] ?? 0) }
     }

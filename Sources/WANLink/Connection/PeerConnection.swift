@@ -1,9 +1,34 @@
-import ClusterCore
 import NIOCore
 import TLS
 
-/// One TCP connection between two nodes: frames, handshake, keepalive, counters. It knows nothing of what the payloads
-/// mean and nothing of dialling again.
+/// Callbacks from a ``PeerConnection``, all on its event loop.
+protocol PeerConnectionOwner: AnyObject {
+    /// Decides whether to accept an incoming connection, given its hello.
+    func connection(_ connection: PeerConnection, validate hello: PeerHello) -> HelloValidator.Verdict
+    /// Validates the peer's handshake reply. Returns the reason to reject it, or nil.
+    func connection(_ connection: PeerConnection, validate welcome: HelloReply) -> String?
+    /// The handshake has completed. On an accepted connection, ``PeerConnection/hello`` identifies the peer.
+    func connectionEstablished(_ connection: PeerConnection)
+    /// Delivers a received frame, other than a handshake or keepalive frame.
+    func connection(_ connection: PeerConnection, received frame: Frame)
+    /// The connection's send queue has drained to half of its limit.
+    func connectionWritable(_ connection: PeerConnection)
+    /// Called once when the connection closes for any reason, if its channel was ever active.
+    func connectionClosed(_ connection: PeerConnection, reason: String)
+}
+
+/// An owner implements the handshake callback for its own side only. The defaults refuse the other side's message.
+extension PeerConnectionOwner {
+    func connection(_ connection: PeerConnection, validate hello: PeerHello) -> HelloValidator.Verdict {
+        .refusal("this side dialled")
+    }
+
+    func connection(_ connection: PeerConnection, validate welcome: HelloReply) -> String? { "this side was dialled" }
+    func connectionWritable(_ connection: PeerConnection) {}
+}
+
+/// One TCP connection between two nodes: framing, handshake, keepalive and counters. It neither interprets payloads nor
+/// reconnects.
 ///
 /// All state is confined to the channel's event loop.
 final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
@@ -13,44 +38,42 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
     enum Side { case dialled, accepted }
 
     private enum State {
-        /// Dialled: the hello is out. Accepted: it has not come yet.
-        case greeting
+        /// The handshake is in progress: waiting for the peer's hello or welcome.
+        case handshaking
         case established
-        /// Nothing is read or sent any more; `reason` is what the owner is told.
+        /// No more frames are read or sent. `reason` is reported to the connection's owner.
         case closing(reason: String)
         case closed
     }
 
     let side: Side
     let limits: Limits
-    /// Dialled: what was or will be sent. Accepted: what came; nil before.
+    /// The handshake's hello message. On an accepted connection it is nil until received.
     private(set) var hello: PeerHello?
-    private(set) var welcome: Welcome?
-    /// Dialled: the other side's reason, when it refused.
+    private(set) var welcome: HelloReply?
+    /// The reason that the peer gave for refusing this outgoing connection.
     private(set) var refusal: String?
     private(set) var establishedAt: NIODeadline?
-    private(set) var roundTrip: RoundTrip?
-    /// The congestion control in effect; nil where there is none.
-    private(set) var congestion: Congestion?
+    private(set) var roundTrip: RoundTripEstimate?
+    /// The TCP congestion control in effect; nil if the channel has none.
+    private(set) var congestion: CongestionControl?
     private(set) var bytesIn: UInt64 = 0
     private(set) var bytesOut: UInt64 = 0
     private(set) var remoteAddress = "unknown"
-    /// nil without TLS.
-    private(set) var secured: SecuredChannel?
+    /// The connection's TLS state; nil without TLS.
+    private(set) var secured: ConnectionTLS?
 
     private weak var owner: (any PeerConnectionOwner)?
-    private var state = State.greeting
+    private var state = State.handshaking
     private var decoder = FrameDecoder(frameBytesMax: PeerHello.byteCountMax)
     private var keepalive = Keepalive()
     private var ticker: Scheduled<Void>?
-    private var lastTick: (takenBytes: UInt64, wasFull: Bool) = (0, false)
-    /// Bounds the handshake and the last frame: neither may take longer than the timeout.
-    private var ticksOutsideConversation = 0
+    /// Timer ticks spent in the handshake or while closing, which the timeout also limits.
+    private var ticksNotEstablished = 0
     private var context: ChannelHandlerContext?
-    /// Reused for headers and small frames: once the socket has taken it, it is ours alone again.
+    /// A reusable buffer for headers and small frames. It is uniquely referenced again once the socket has written it.
     private var scratch = ByteBuffer()
-    /// Bytes of the connection's kind wait in one buffer with their header up to this size, above it as parts of a
-    /// writev.
+    /// Payloads up to this size are copied into their header's buffer. Larger ones are sent with `writev`.
     private static let coalescedBytesMax = 4_096
 
     init(dialling hello: PeerHello, limits: Limits, owner: any PeerConnectionOwner) {
@@ -69,32 +92,32 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
     var isEstablished: Bool {
         switch state {
         case .established: true
-        case .greeting, .closing, .closed: false
+        case .handshaking, .closing, .closed: false
         }
     }
 
     /// Completes when the channel is closed; nil when there is none.
     var closeFuture: EventLoopFuture<Void>? { context?.channel.closeFuture }
 
-    /// Whether less than half the queue's bound is unsent.
+    /// Whether the connection is established and its send queue is less than half full.
     var isWritable: Bool { isEstablished && (context?.channel.isWritable ?? false) }
 
     var unsentBytes: Int { context?.channel.unsentBytes ?? 0 }
 
-    /// How many bytes may be handed over until the queue's bound is reached.
+    /// The free space in the connection's send queue, in bytes.
     var capacity: Int {
         guard isEstablished, let hello else { return 0 }
         return max(0, limits.queueBytesMax(hello.purpose) - unsentBytes)
     }
 
-    /// Whether the channel reads by itself, as all do but tunnels that are held up.
+    /// Whether the channel has `autoRead` on. Only tunnels under backpressure turn it off.
     private var isChannelReading: Bool {
         do { return try context?.channel.syncOptions?.getOption(.autoRead) ?? true } catch { return true }
     }
 
-    /// Stops and starts reading, for what flows through a tunnel.
+    /// Pauses or resumes reading, to apply backpressure to a tunnel.
     func setReading(_ reads: Bool) { context?.channel.setReading(reads) }
-    func readTunnelPieces() { context?.channel.readTunnelPieces() }
+    func limitReadsForTunnel() { context?.channel.limitReadsForTunnel() }
 
     // MARK: Sending
 
@@ -105,19 +128,15 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
         context.flush()
     }
 
-    /// Tells the other side why, then closes.
+    /// Sends the peer a refusal with `reason`, then closes the connection.
     func refuse(_ reason: String) {
-        guard let context else { return }
-        switch state {
-        case .greeting, .established: break
-        case .closing, .closed: return
-        }
+        guard isReading, let context else { return }
         write(.refusal, [ByteBuffer(string: String(reason.prefix(1_024)))], context: context)
         finishAndClose(.all, reason: "refused it: \(reason)", context: context)
     }
 
-    /// Sends a last frame, and reads on until the other side closes or the timeout ends. A closed socket would answer a ping
-    /// with a reset, and drop what it has not sent yet.
+    /// Sends a final frame and half-closes, reading until the peer closes or the timeout expires. A fully closed socket
+    /// would answer a ping with a reset and drop its unsent data.
     func sendLast(_ type: FrameType, _ payload: ByteBuffer, reason: String) {
         guard isEstablished, let context else { return }
         write(type, [payload], context: context)
@@ -125,16 +144,14 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
         finishAndClose(.output, reason: reason, context: context)
     }
 
-    /// Closes at once; what is unsent is lost. The owner is told `reason`, later or before this returns.
+    /// Closes the connection immediately, dropping unsent data. The owner receives `reason`, possibly before this
+    /// returns.
     func close(reason: String) {
-        switch state {
-        case .greeting, .established: state = .closing(reason: reason)
-        case .closing, .closed: break
-        }
+        if isReading { state = .closing(reason: reason) }
         context?.close(promise: nil)
     }
 
-    /// Closes without another word to the owner.
+    /// Closes the connection without notifying its owner.
     func abandon() {
         owner = nil
         close(reason: "no longer wanted")
@@ -195,26 +212,26 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
         ticker = context.eventLoop.assumeIsolated().scheduleTask(in: interval) { [weak self] in
             guard let self, let context = self.context else { return }
             self.armTicker(context: context)
-            self.tick(context: context)
+            self.tick()
         }
     }
 
-    /// Puts TLS on a channel on which this will be the next handler.
+    /// Adds TLS to the channel. This connection must be the next handler in the pipeline.
     func protect(_ channel: any Channel, by handler: TLSHandler) throws {
         try channel.pipeline.syncOperations.addHandler(handler)
-        secured = SecuredChannel(handler)
+        secured = ConnectionTLS(handler)
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         let bytes = unwrapInboundIn(data)
-        keepalive.heard()
+        keepalive.recordTraffic()
         bytesIn += UInt64(bytes.readableBytes)
         guard isReading else { return }
         decoder.append(bytes)
         do throws(FrameError) {
             while isReading, let frame = try decoder.next() { receive(frame, context: context) }
         } catch {
-            fail(error.description)
+            close(reason: error.description)
         }
     }
 
@@ -228,7 +245,7 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
         let reason =
             switch state {
             case .closing(let reason): reason
-            case .greeting: "the other side closed it before the handshake was done"
+            case .handshaking: "the other side closed it before the handshake was done"
             case .established, .closed: "the other side closed it"
             }
         state = .closed
@@ -238,65 +255,53 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        fail((error as? TLSError).map(SecuredChannel.explain) ?? "\(error)")
+        close(reason: (error as? TLSError).map(ConnectionTLS.explain) ?? "\(error)")
     }
 
-    // MARK: Conversation
+    // MARK: Handshake and keepalive
 
     private var isReading: Bool {
         switch state {
-        case .greeting, .established: true
+        case .handshaking, .established: true
         case .closing, .closed: false
         }
     }
 
-    private func fail(_ reason: String) { close(reason: reason) }
-
-    private func tick(context: ChannelHandlerContext) {
+    private func tick() {
         switch state {
-        case .greeting, .closing:
-            ticksOutsideConversation += 1
-            guard ticksOutsideConversation >= Keepalive.ticksPerTimeout else { return }
+        case .handshaking, .closing:
+            ticksNotEstablished += 1
+            guard ticksNotEstablished >= Keepalive.ticksPerTimeout else { return }
             close(reason: "no handshake within \(limits.timeout.nanoseconds / 1_000_000) ms")
         case .established:
-            // What is not read can't be heard either: the one who does not read bounds that.
-            if takesBulk() || !isChannelReading { keepalive.heard() }
+            // Silence is expected while reading is paused; the code that paused it must limit the wait.
+            if !isChannelReading { keepalive.recordTraffic() }
+            keepalive.recordSendProgress(bytesOut: bytesOut, unsentBytes: UInt64(unsentBytes))
             switch keepalive.tick() {
-            case .dead: fail("silent for \(limits.timeout.nanoseconds / 1_000_000) ms")
-            case .ping: ping(context: context)
+            case .dead: close(reason: "silent for \(limits.timeout.nanoseconds / 1_000_000) ms")
+            case .ping: ping()
             }
         case .closed: break
         }
     }
 
-    private func ping(context: ChannelHandlerContext) {
-        // While the other side of a tunnel does not read, pings would pile up; it does not wait for them either.
+    private func ping() {
+        // Pings would pile up while a tunnel's peer has paused reading, and it expects none then.
         if hello?.purpose.isTunnel == true, unsentBytes > 0 { return }
-        write(.ping, [ByteBuffer(integer: NIODeadline.now().uptimeNanoseconds)], context: context)
-        context.flush()
-    }
-
-    /// Whether a full socket has taken more since the last tick, which means that the other side acknowledged something.
-    /// On a thin line a pong waits behind the bulk for longer than the timeout; this does not.
-    private func takesBulk() -> Bool {
-        let unsent = UInt64(unsentBytes)
-        let taken = bytesOut - min(bytesOut, unsent)
-        defer { lastTick = (taken, unsent > 0) }
-        return lastTick.wasFull && taken > lastTick.takenBytes
+        send(.ping, [ByteBuffer(integer: NIODeadline.now().uptimeNanoseconds)])
     }
 
     private func receive(_ frame: Frame, context: ChannelHandlerContext) {
         switch (frame.type, side, isEstablished) {
-        case (.hello, .accepted, false): greet(frame.payload, context: context)
-        case (.welcome, .dialled, false): enter(frame.payload)
+        case (.hello, .accepted, false): receiveHello(frame.payload, context: context)
+        case (.welcome, .dialled, false): receiveWelcome(frame.payload)
         case (.refusal, .dialled, _):
             let reason = String(buffer: frame.payload).printable
             refusal = reason
-            fail(HandshakeError.refused(reason).description)
+            close(reason: HandshakeError.refused(reason).description)
         case (.ping, _, true) where frame.payload.readableBytes == 8:
-            write(.pong, [frame.payload], context: context)
-            context.flush()
-        case (.pong, _, true) where frame.payload.readableBytes == 8: ponged(frame.payload)
+            send(.pong, [frame.payload])
+        case (.pong, _, true) where frame.payload.readableBytes == 8: receivePong(frame.payload)
         case (.control, .accepted, true) where hello?.purpose == .control,
             (.credit, .dialled, true) where hello?.purpose == .bulk,
             (.bulk, .accepted, true) where hello?.purpose == .bulk,
@@ -307,18 +312,18 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
             owner?.connection(self, received: frame)
         case (.hello, _, _), (.welcome, _, _), (.refusal, _, _), (.ping, _, _), (.pong, _, _), (.control, _, _),
             (.bulk, _, _), (.request, _, _), (.response, _, _), (.credit, _, _), (.opened, _, _), (.data, _, _):
-            fail(HandshakeError.unexpected(frame.type).description)
+            close(reason: HandshakeError.unexpected(frame.type).description)
         }
     }
 
-    private func greet(_ payload: ByteBuffer, context: ChannelHandlerContext) {
+    private func receiveHello(_ payload: ByteBuffer, context: ChannelHandlerContext) {
         var payload = payload
         do throws(HandshakeError) {
             var hello = try PeerHello(from: &payload)
             hello.remoteAddress = remoteAddress
             hello.certificate = secured?.peer
             self.hello = hello
-            switch owner?.connection(self, judge: hello) ?? .refusal("this node is shutting down") {
+            switch owner?.connection(self, validate: hello) ?? .refusal("this node is shutting down") {
             case .refusal(let reason): refuse(reason)
             case .welcome(let welcome):
                 var answer = context.channel.allocator.buffer(capacity: 256)
@@ -332,36 +337,36 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
         }
     }
 
-    private func enter(_ payload: ByteBuffer) {
+    private func receiveWelcome(_ payload: ByteBuffer) {
         var payload = payload
         do throws(HandshakeError) {
-            let welcome = try Welcome(from: &payload)
-            if let objection = owner?.connection(self, judge: welcome) {
-                return fail("not the right node: \(objection)")
+            let welcome = try HelloReply(from: &payload)
+            if let objection = owner?.connection(self, validate: welcome) {
+                return close(reason: "not the right node: \(objection)")
             }
             if let purpose = hello?.purpose { establish(welcome, purpose: purpose) }
         } catch {
-            fail(error.description)
+            close(reason: error.description)
         }
     }
 
-    private func establish(_ welcome: Welcome, purpose: ConnectionPurpose) {
+    private func establish(_ welcome: HelloReply, purpose: ConnectionPurpose) {
         guard isReading, let context else { return }
         self.welcome = welcome
-        let isStranger = secured != nil && secured?.peer == nil
-        decoder.frameBytesMax = isStranger ? PeerHello.byteCountMax : limits.frameBytesMax(purpose)
+        let isAnonymous = secured != nil && secured?.peer == nil
+        decoder.frameBytesMax = isAnonymous ? PeerHello.byteCountMax : limits.frameBytesMax(purpose)
         establishedAt = .now()
         state = .established
-        context.channel.setMark(at: max(1, limits.queueBytesMax(purpose) / 2))
-        // How far the peer is decides how it is sent to: that is asked at once.
-        if side == .dialled, purpose == .control { ping(context: context) }
+        context.channel.setWatermark(at: max(1, limits.queueBytesMax(purpose) / 2))
+        // Measure the round-trip time immediately, because it decides whether bulk data is compressed.
+        if side == .dialled, purpose == .control { ping() }
         owner?.connectionEstablished(self)
     }
 
-    private func ponged(_ payload: ByteBuffer) {
+    private func receivePong(_ payload: ByteBuffer) {
         guard let sent = payload.getInteger(at: payload.readerIndex, as: UInt64.self) else { return }
         let now = NIODeadline.now().uptimeNanoseconds
-        guard sent <= now else { return fail("an unexpected pong") }
-        roundTrip = RoundTrip(previous: roundTrip, sampleNanoseconds: now - sent)
+        guard sent <= now else { return close(reason: "an unexpected pong") }
+        roundTrip = RoundTripEstimate(previous: roundTrip, sampleNanoseconds: now - sent)
     }
 }

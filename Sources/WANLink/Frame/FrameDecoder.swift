@@ -3,7 +3,7 @@ import NIOCore
 /// One received frame whose checksum was right.
 struct Frame: Equatable, Sendable {
     var type: FrameType
-    /// A slice of the read buffer when the frame lay in one read, else a buffer of its own.
+    /// The frame's payload: a slice of the read buffer if it arrived in one read, otherwise a copy.
     var payload: ByteBuffer
 }
 
@@ -16,21 +16,21 @@ struct FrameDecoder {
     /// The longest payload accepted. May be changed between frames, as the handshake does.
     var frameBytesMax: Int
 
-    /// Reserved at once for a payload that is still under way; beyond it the buffer grows with what arrives.
+    /// The most memory allocated in advance for an incomplete payload. Beyond it the buffer grows as bytes arrive.
     private static let reserveBytesMax = 1 << 20
 
     private var input = ByteBuffer()
     private var headerBytes = ByteBuffer()
-    private var partial: Partial?
+    private var partial: PartialFrame?
 
-    private struct Partial {
+    private struct PartialFrame {
         let header: FrameHeader
         var payload: ByteBuffer
         var checksum: UInt32
         var missing: Int { Int(header.length) - payload.readableBytes }
     }
 
-    /// What is reserved for a payload under way.
+    /// The memory allocated for the incomplete frame's payload.
     var reservedBytes: Int { partial?.payload.capacity ?? 0 }
 
     init(frameBytesMax: Int) { self.frameBytesMax = frameBytesMax }
@@ -49,7 +49,7 @@ struct FrameDecoder {
         }
         var payload = ByteBuffer()
         payload.reserveCapacity(min(Int(header.length), FrameDecoder.reserveBytesMax))
-        partial = Partial(header: header, payload: payload, checksum: header.checksumSeed)
+        partial = PartialFrame(header: header, payload: payload, checksum: header.checksumSeed)
         return try continuePartial()
     }
 
@@ -84,5 +84,30 @@ struct FrameDecoder {
     private func finish(_ header: FrameHeader, _ payload: ByteBuffer, checksum: UInt32) throws(FrameError) -> Frame {
         guard checksum == header.checksum else { throw .checksum(type: header.type, length: header.length) }
         return Frame(type: header.type, payload: payload)
+    }
+}
+
+/// Why a frame from a peer could not be decoded. The connection is then closed.
+enum FrameError: Error, Equatable, CustomStringConvertible {
+    case truncatedHeader
+    case notOurProtocol(magic: UInt16)
+    case version(UInt8)
+    case unknownType(UInt8)
+    case unknownFlags(UInt8)
+    case tooLong(length: UInt32, frameBytesMax: Int)
+    case checksum(type: FrameType, length: UInt32)
+
+    var description: String {
+        switch self {
+        case .truncatedHeader: "a frame's header is cut short"
+        case .notOurProtocol(let magic):
+            "the bytes are not a frame of this protocol (they begin with 0x\(String(magic, radix: 16)))"
+        case .version(let version): "framing version \(version) is unknown; this release speaks \(FrameHeader.version)"
+        case .unknownType(let type): "frame type \(type) is unknown"
+        case .unknownFlags(let flags): "a frame has flags that were not agreed on (0x\(String(flags, radix: 16)))"
+        case .tooLong(let length, let frameBytesMax):
+            "a frame announces \(length) bytes, more than the \(frameBytesMax) allowed here"
+        case .checksum(let type, let length): "a \(type) frame of \(length) bytes fails its checksum"
+        }
     }
 }

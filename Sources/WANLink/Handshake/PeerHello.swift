@@ -1,22 +1,22 @@
 import ClusterCore
 import NIOCore
 
-/// What a connection is for. The numbers are on the wire.
+/// What a peer connection is used for. The raw values are part of the wire format.
 public enum ConnectionPurpose: UInt8, Sendable, CaseIterable {
     /// Votes, heartbeats, acknowledgements: small frames that never wait behind bulk ones.
     case control = 1
-    /// Batches of the log.
+    /// Carries log batches, with flow control.
     case bulk = 2
     /// One request and its answer, from a node that need not belong to the cluster yet.
     case request = 3
-    /// A client's conversation with this node's database: bytes in both directions.
+    /// A tunnel for a client's session with the accepting node's database.
     case tunnel = 4
-    /// A copy of this node's database, and the caller's wishes for it: bytes in both directions, as in a tunnel.
+    /// A tunnel for requesting and streaming a copy of the accepting node's database.
     case copy = 5
-    /// Requests for this node's HTTP API that the caller passes on, as in a tunnel.
+    /// A tunnel for requests forwarded to the accepting node's HTTP API.
     case api = 6
 
-    /// Whether bytes flow in both directions once the connection is open.
+    /// Whether the connection carries a raw byte stream in both directions.
     var isTunnel: Bool { self == .tunnel || self == .copy || self == .api }
 }
 
@@ -25,7 +25,7 @@ public struct LinkFeatures: OptionSet, Sendable, Hashable {
     public let rawValue: UInt64
     public init(rawValue: UInt64) { self.rawValue = rawValue }
 
-    /// Bulk goes in numbered frames over the streams of a session, against credit. Needed.
+    /// Bulk data uses numbered frames, parallel streams and credit-based flow control. Required of every peer.
     static let bulkSessions = LinkFeatures(rawValue: 1 << 0)
     /// Bulk frames may hold pieces of a zstd stream.
     static let zstd = LinkFeatures(rawValue: 1 << 1)
@@ -39,11 +39,11 @@ public struct LinkFeatures: OptionSet, Sendable, Hashable {
     static let supported: LinkFeatures = [.bulkSessions, .zstd, .tunnels, .batchGroups]
 }
 
-/// Which stream of which session a bulk connection is.
-struct BulkStream: Sendable, Equatable {
-    /// Chosen at random by the sender; new after each break.
+/// Identifies a bulk connection as one of the parallel streams of a session.
+struct BulkStreamID: Sendable, Equatable {
+    /// The session id, chosen randomly by the sender after each disconnect.
     var session: UInt64
-    /// From 0.
+    /// The stream's zero-based index in its session.
     var index: UInt8
     /// How many streams the session has.
     var count: UInt8
@@ -61,18 +61,18 @@ public struct PeerHello: Sendable, Equatable {
     public var protocols: ClosedRange<UInt16> = PeerHello.supportedProtocols
     public var features: LinkFeatures = .supported
     public var purpose: ConnectionPurpose
-    /// Empty when the sender does not belong to a cluster yet.
+    /// The sender's cluster id; empty if it has not joined a cluster yet.
     public var clusterID: String
     public var number: NodeNumber?
     /// The sender's configured `node.id`.
     public var id: String
-    /// Whom the sender believes it dialled.
+    /// The member that the sender intended to reach.
     public var to: NodeNumber?
-    /// Of a bulk connection.
-    var stream: BulkStream?
+    /// The session and stream of a bulk connection; nil for other purposes.
+    var stream: BulkStreamID?
     /// Where the connection comes from, `host:port`. Filled in by the receiver, not on the wire.
     public var remoteAddress = ""
-    /// What the sender showed in the TLS handshake. Filled in by the receiver, not on the wire.
+    /// The sender's TLS certificate. Filled in by the receiver, not on the wire.
     public var certificate: CertificateDetails?
 
     static let supportedProtocols: ClosedRange<UInt16> = 1...1
@@ -87,18 +87,30 @@ public struct PeerHello: Sendable, Equatable {
         if let stream { buffer.writeMultipleIntegers(stream.session, stream.index, stream.count) }
     }
 
-    init(
-        purpose: ConnectionPurpose, clusterID: String, number: NodeNumber?, id: String, to: NodeNumber?,
-        stream: BulkStream? = nil
-    ) {
-        self.purpose = purpose
-        self.clusterID = clusterID
-        self.number = number
-        self.id = id
-        self.to = to
-        self.stream = stream
-    }
+}
 
+extension BulkStreamID {
+    /// Reads the stream fields of a hello; nil if the sender's release predates bulk sessions.
+    fileprivate init?(from buffer: inout ByteBuffer) throws(HandshakeError) {
+        guard let (session, index, count) = buffer.readMultipleIntegers(as: (UInt64, UInt8, UInt8).self) else {
+            return nil
+        }
+        guard index < count, count <= BulkStreamID.countMax else {
+            throw .malformed("hello: stream \(index) of \(count)")
+        }
+        self.init(session: session, index: index, count: count)
+    }
+}
+
+extension NodeNumber {
+    fileprivate static func onWire(_ value: UInt16) throws(HandshakeError) -> NodeNumber? {
+        guard value != 0 else { return nil }
+        guard let number = NodeNumber(rawValue: value) else { throw .malformed("hello: node number \(value)") }
+        return number
+    }
+}
+
+extension PeerHello {
     init(from buffer: inout ByteBuffer) throws(HandshakeError) {
         guard
             let (low, high, features, purpose, from, to) = buffer.readMultipleIntegers(
@@ -113,27 +125,71 @@ public struct PeerHello: Sendable, Equatable {
         self.to = try NodeNumber.onWire(to)
         self.clusterID = clusterID
         self.id = id
-        if self.purpose == .bulk { stream = try BulkStream(from: &buffer) }
+        if self.purpose == .bulk { stream = try BulkStreamID(from: &buffer) }
     }
 }
 
-extension BulkStream {
-    /// Nil when nothing follows: the caller's release knows no sessions.
-    fileprivate init?(from buffer: inout ByteBuffer) throws(HandshakeError) {
-        guard let (session, index, count) = buffer.readMultipleIntegers(as: (UInt64, UInt8, UInt8).self) else {
-            return nil
-        }
-        guard index < count, count <= BulkStream.countMax else {
-            throw .malformed("hello: stream \(index) of \(count)")
-        }
-        self.init(session: session, index: index, count: count)
+/// The handshake reply that accepts a ``PeerHello``.
+///
+/// Layout, in network order: protocol u16, features u64, number u16 (0 = none yet), node id as length u16 and UTF-8.
+/// Trailing bytes from later releases are ignored.
+struct HelloReply: Sendable, Equatable {
+    /// The highest protocol version that both sides support.
+    var protocolVersion: UInt16
+    /// The optional features that both sides support.
+    var features: LinkFeatures
+    var number: NodeNumber?
+    var id: String
+
+    func write(to buffer: inout ByteBuffer) {
+        buffer.writeMultipleIntegers(protocolVersion, features.rawValue, number?.rawValue ?? 0)
+        buffer.writeShortString(id)
+    }
+
+}
+
+extension HelloReply {
+    init(from buffer: inout ByteBuffer) throws(HandshakeError) {
+        guard let (version, features, number) = buffer.readMultipleIntegers(as: (UInt16, UInt64, UInt16).self),
+            let id = buffer.readShortString(), PeerHello.supportedProtocols.contains(version)
+        else { throw .malformed("welcome") }
+        self.protocolVersion = version
+        self.features = LinkFeatures(rawValue: features)
+        self.number = NodeNumber(rawValue: number)
+        self.id = id
     }
 }
 
-extension NodeNumber {
-    fileprivate static func onWire(_ value: UInt16) throws(HandshakeError) -> NodeNumber? {
-        guard value != 0 else { return nil }
-        guard let number = NodeNumber(rawValue: value) else { throw .malformed("hello: node number \(value)") }
-        return number
+/// Why a handshake could not be finished.
+enum HandshakeError: Error, Equatable, CustomStringConvertible {
+    case malformed(String)
+    case unknownPurpose(UInt8)
+    /// A frame type that is invalid in the connection's current state.
+    case unexpected(FrameType)
+    /// The peer refused the connection, with this reason.
+    case refused(String)
+
+    var description: String {
+        switch self {
+        case .malformed(let what): "a malformed \(what)"
+        case .unknownPurpose(let purpose): "connection purpose \(purpose) is unknown"
+        case .unexpected(let type): "unexpected \(type) frame"
+        case .refused(let reason): "refused: \(reason)"
+        }
+    }
+}
+
+extension ByteBuffer {
+    /// Writes a length u16 and the text as UTF-8, cut at 4,096 bytes.
+    mutating func writeShortString(_ text: String) {
+        let bytes = text.utf8.prefix(4_096)
+        writeInteger(UInt16(bytes.count))
+        writeBytes(bytes)
+    }
+
+    /// Reads a string with a u16 length prefix; nil if it is truncated. Invalid UTF-8 is repaired.
+    mutating func readShortString() -> String? {
+        guard let count = readInteger(as: UInt16.self) else { return nil }
+        return readString(length: Int(count))
     }
 }

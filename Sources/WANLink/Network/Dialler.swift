@@ -2,24 +2,9 @@ import ClusterCore
 import Logging
 import NIOCore
 
-/// What a dialler tells the link it works for. On the loop.
-protocol DiallerOwner: AnyObject {
-    func makeHello(_ dialler: Dialler) -> PeerHello?
-    /// nil: without TLS.
-    var security: LinkSecurity? { get }
-    func objection(to welcome: Welcome, on connection: PeerConnection) -> String?
-    func diallerUp(_ dialler: Dialler)
-    func dialler(_ dialler: Dialler, received frame: Frame)
-    func diallerWritable(_ dialler: Dialler)
-    /// Nothing listens at the peer's address. Dialling goes on by itself.
-    func diallerRefused(_ dialler: Dialler)
-    /// The line had been up. Dialling goes on by itself.
-    func diallerDown(_ dialler: Dialler, reason: String)
-}
-
-/// Keeps one outgoing line, control or bulk, to one peer: dials, and dials again with backoff, until stopped.
+/// Maintains one outgoing control or bulk connection to a peer, reconnecting with backoff until stopped.
 ///
-/// All state is confined to the loop.
+/// All state is confined to the event loop.
 final class Dialler: PeerConnectionOwner {
     private enum State {
         case stopped
@@ -34,19 +19,19 @@ final class Dialler: PeerConnectionOwner {
     private let limits: PeerConnection.Limits
     private let eventLoop: any EventLoop
     private let logger: Logger
-    private weak var owner: (any DiallerOwner)?
+    private weak var owner: PeerLink?
     private var state = State.stopped
-    private var backoff = Backoff()
+    private var backoff = ReconnectBackoff()
     private var generator = SystemRandomNumberGenerator()
-    private var lastWord = RepeatedMessageFilter()
-    /// Bytes of the connections that are gone.
+    private var logFilter = RepeatedMessageFilter()
+    /// Traffic totals of this dialler's closed connections.
     private(set) var pastBytesIn: UInt64 = 0
     private(set) var pastBytesOut: UInt64 = 0
     private(set) var lastFailure: String?
 
     init(
         _ purpose: ConnectionPurpose, to peer: NodeNumber, at address: PeerAddress, limits: PeerConnection.Limits,
-        on eventLoop: any EventLoop, logger: Logger, owner: any DiallerOwner
+        on eventLoop: any EventLoop, logger: Logger, owner: PeerLink
     ) {
         self.purpose = purpose
         self.peer = peer
@@ -57,17 +42,17 @@ final class Dialler: PeerConnectionOwner {
         self.owner = owner
     }
 
-    /// The line when its handshake is done.
-    var line: PeerConnection? {
+    /// The current connection, if its handshake has completed.
+    var connection: PeerConnection? {
         switch state {
         case .up(let connection): connection
         case .stopped, .connecting, .waiting: nil
         }
     }
-    var bytesIn: UInt64 { pastBytesIn + (line?.bytesIn ?? 0) }
-    var bytesOut: UInt64 { pastBytesOut + (line?.bytesOut ?? 0) }
+    var bytesIn: UInt64 { pastBytesIn + (connection?.bytesIn ?? 0) }
+    var bytesOut: UInt64 { pastBytesOut + (connection?.bytesOut ?? 0) }
 
-    /// Dials now unless a line is up or under way. Also for when there is a sign that the peer is back.
+    /// Dials immediately, skipping any backoff, unless already connected or connecting.
     func dial() {
         switch state {
         case .connecting, .up: return
@@ -90,7 +75,7 @@ final class Dialler: PeerConnectionOwner {
         }
     }
 
-    /// Closes the line and forgets it; the owner is not told.
+    /// Closes the connection and stops redialling, without notifying the link.
     func stop() {
         switch state {
         case .stopped: break
@@ -109,8 +94,9 @@ final class Dialler: PeerConnectionOwner {
 
     private func failed(_ reason: String) {
         lastFailure = reason
-        if lastWord.isNews(reason, now: .now()) {
-            logger.log(level: purpose == .control ? .warning : .debug, "no \(purpose) line to \(address): \(reason)")
+        if logFilter.shouldLog(reason, now: .now()) {
+            logger.log(
+                level: purpose == .control ? .warning : .debug, "no \(purpose) connection to \(address): \(reason)")
         }
         wait()
     }
@@ -124,11 +110,7 @@ final class Dialler: PeerConnectionOwner {
 
     // MARK: PeerConnectionOwner
 
-    func connection(_ connection: PeerConnection, judge hello: PeerHello) -> HelloCheck.Verdict {
-        .refusal("this side dialled")
-    }
-
-    func connection(_ connection: PeerConnection, judge welcome: Welcome) -> String? {
+    func connection(_ connection: PeerConnection, validate welcome: HelloReply) -> String? {
         owner?.objection(to: welcome, on: connection)
     }
 
@@ -136,8 +118,8 @@ final class Dialler: PeerConnectionOwner {
         guard connection === current else { return connection.abandon() }
         state = .up(connection)
         lastFailure = nil
-        lastWord = RepeatedMessageFilter()
-        logger.debug("\(purpose) line to member \(peer) at \(connection.remoteAddress) is up")
+        logFilter = RepeatedMessageFilter()
+        logger.debug("\(purpose) connection to member \(peer) at \(connection.remoteAddress) is up")
         owner?.diallerUp(self)
     }
 
@@ -156,18 +138,18 @@ final class Dialler: PeerConnectionOwner {
         guard let establishedAt = connection.establishedAt else { return failed(reason) }
         backoff.wasUp(for: .now() - establishedAt)
         lastFailure = reason
-        logger.debug("\(purpose) line to member \(peer) at \(connection.remoteAddress) is down: \(reason)")
+        logger.debug("\(purpose) connection to member \(peer) at \(connection.remoteAddress) is down: \(reason)")
         wait()
-        owner?.diallerDown(self, reason: "\(purpose) line: \(reason)")
+        owner?.diallerDown(self, reason: "\(purpose) connection: \(reason)")
     }
 }
 
-/// Whether a repeated complaint is worth a line: a new one at most each second, the same one at most each minute.
+/// Rate-limits a log message: a different text at most once a second, the same text at most once a minute.
 struct RepeatedMessageFilter {
     private var reason: String?
     private var at: NIODeadline?
 
-    mutating func isNews(_ reason: String, now: NIODeadline) -> Bool {
+    mutating func shouldLog(_ reason: String, now: NIODeadline) -> Bool {
         if let at {
             if now - at < .seconds(1) { return false }
             if reason == self.reason, now - at < .minutes(1) { return false }
@@ -175,5 +157,33 @@ struct RepeatedMessageFilter {
         self.reason = reason
         self.at = now
         return true
+    }
+}
+
+/// Exponential reconnect backoff from 50 ms to 1 s, with jitter so that nodes do not redial in step. After a stable
+/// connection the first retry is immediate, to detect quickly that the peer's process has exited.
+struct ReconnectBackoff {
+    static let first: TimeAmount = .milliseconds(50)
+    static let longest: TimeAmount = .seconds(1)
+
+    private var failures = 0
+    private var wasUp = false
+
+    mutating func next(using generator: inout some RandomNumberGenerator) -> TimeAmount {
+        if wasUp {
+            wasUp = false
+            return .milliseconds(1)
+        }
+        let doubled = ReconnectBackoff.first.nanoseconds << min(failures, 5)
+        failures += 1
+        let whole = min(doubled, ReconnectBackoff.longest.nanoseconds)
+        return .nanoseconds(Int64.random(in: whole / 2...whole, using: &generator))
+    }
+
+    /// Resets the backoff if the connection lasted at least the longest delay.
+    mutating func wasUp(for time: TimeAmount) {
+        guard time >= ReconnectBackoff.longest else { return }
+        failures = 0
+        wasUp = true
     }
 }

@@ -2,28 +2,26 @@ import ClusterCore
 import Logging
 import NIOCore
 
-/// The lines to one peer that this node dials: one for control, and the streams of a bulk session.
+/// The outgoing connections to one peer: a control connection and the streams of a bulk session.
 ///
-/// When one stream breaks the session ends: the others are dialled anew with it, and the owner sends again what the peer
-/// does not have.
+/// If one stream breaks, all are redialled as a new session, and the network's delegate resends what the peer lacks.
 ///
-/// All state is confined to the loop.
-final class PeerLink: DiallerOwner, BulkSenderOwner {
+/// All state is confined to the event loop.
+final class PeerLink: BulkSenderOwner {
     let peer: NodeNumber
     let address: String
     private(set) var droppedControlFrames: UInt64 = 0
-    /// Since when control and bulk can be used.
+    /// Since when both the control connection and the bulk session have been usable.
     private(set) var connectedSince: NIODeadline?
-    /// How often it was connected.
-    private(set) var connections = 0
-    /// Bytes of accepted connections from this peer that are gone.
+    /// How many times the link has been established.
+    private(set) var connectCount = 0
+    /// Traffic totals of closed incoming connections from this peer.
     var pastIncoming: (bytesIn: UInt64, bytesOut: UInt64) = (0, 0)
 
     private weak var network: PeerNetwork?
     private var control: Dialler?
     private var streams: [Dialler] = []
     private var session = UInt64.random(in: .min ... .max)
-    private var isBulkReady = false
     private(set) var bulk: BulkSender?
 
     init(to peer: NodeNumber, at address: String, network: PeerNetwork) {
@@ -42,54 +40,53 @@ final class PeerLink: DiallerOwner, BulkSenderOwner {
                 logger: configuration.logger, owner: self)
         }
         control = dialler(.control)
-        streams = (0..<min(max(configuration.streams, 1), BulkStream.countMax)).map { _ in dialler(.bulk) }
+        streams = (0..<min(max(configuration.streams, 1), BulkStreamID.countMax)).map { _ in dialler(.bulk) }
         bulk = BulkSender(configuration.bulkSettings, on: network.eventLoop, owner: self)
     }
 
     private var diallers: [Dialler] { (control.map { [$0] } ?? []) + streams }
-    var controlLine: PeerConnection? { control?.line }
-    /// The streams that are up.
-    var bulkLines: [PeerConnection] { streams.compactMap(\.line) }
-    var isBulkUp: Bool { isBulkReady }
-    var lines: [PeerConnection] { diallers.compactMap(\.line) }
+    var controlConnection: PeerConnection? { control?.connection }
+    /// The established bulk connections.
+    var bulkConnections: [PeerConnection] { streams.compactMap(\.connection) }
+    var isBulkUp: Bool { bulk?.isReady ?? false }
+    var connections: [PeerConnection] { diallers.compactMap(\.connection) }
     var bytesIn: UInt64 { diallers.reduce(pastIncoming.bytesIn) { $0 + $1.bytesIn } }
     var bytesOut: UInt64 { diallers.reduce(pastIncoming.bytesOut) { $0 + $1.bytesOut } }
     var lastFailure: String? { diallers.lazy.compactMap(\.lastFailure).first }
 
     func dial() { for dialler in diallers { dialler.dial() } }
 
-    /// - Returns: whether the link had been connected.
+    /// Closes all outgoing connections and returns whether the link was up.
     func stop() -> Bool {
         for dialler in diallers { dialler.stop() }
         bulk?.close()
-        isBulkReady = false
         defer { connectedSince = nil }
         return connectedSince != nil
     }
 
     func sendControl(_ payload: ByteBuffer) {
-        guard let line = controlLine else { return }
-        guard line.capacity > 0 else {
+        guard let connection = controlConnection else { return }
+        guard connection.capacity > 0 else {
             droppedControlFrames += 1
             return
         }
-        line.send(.control, [payload])
+        connection.send(.control, [payload])
     }
 
-    // MARK: DiallerOwner
+    // MARK: Dialler callbacks
 
     var security: LinkSecurity? { network?.security }
 
-    func objection(to welcome: Welcome, on connection: PeerConnection) -> String? {
+    func objection(to welcome: HelloReply, on connection: PeerConnection) -> String? {
         guard let secured = connection.secured, let network else { return nil }
-        return CertificateCheck.objection(
+        return PeerCertificateValidator.objection(
             to: welcome, certificate: secured.peer, wanted: network.delegate?.peerNetwork(network, idOf: peer))
     }
 
     func makeHello(_ dialler: Dialler) -> PeerHello? {
         guard let me = network?.identity else { return nil }
         let stream = streams.firstIndex { $0 === dialler }.map {
-            BulkStream(session: session, index: UInt8($0), count: UInt8(streams.count))
+            BulkStreamID(session: session, index: UInt8($0), count: UInt8(streams.count))
         }
         return PeerHello(
             purpose: dialler.purpose, clusterID: me.clusterID, number: me.number, id: me.id, to: peer, stream: stream)
@@ -97,12 +94,13 @@ final class PeerLink: DiallerOwner, BulkSenderOwner {
 
     func diallerUp(_ dialler: Dialler) {
         guard dialler.purpose == .bulk else { return connectIfUp() }
-        guard dialler.line?.welcome?.features.contains(.bulkSessions) == true else {
-            dialler.line?.close(reason: "the peer's release is too old for this node's bulk lines; upgrade it")
+        guard dialler.connection?.welcome?.features.contains(.bulkSessions) == true else {
+            dialler.connection?.close(
+                reason: "the peer's release is too old for this node's bulk connections; upgrade it")
             return
         }
-        let lines = bulkLines
-        if lines.count == streams.count { bulk?.open(lines) }
+        let connections = bulkConnections
+        if connections.count == streams.count { bulk?.open(connections) }
     }
 
     func dialler(_ dialler: Dialler, received frame: Frame) {
@@ -111,11 +109,13 @@ final class PeerLink: DiallerOwner, BulkSenderOwner {
 
     func diallerWritable(_ dialler: Dialler) { if dialler.purpose == .bulk { bulk?.advance() } }
 
+    /// A dial failed because nothing listens at the peer's address. The dialler retries automatically.
     func diallerRefused(_ dialler: Dialler) {
-        guard lines.isEmpty, let network, !network.hasLines(from: peer) else { return }
+        guard connections.isEmpty, let network, !network.hasConnections(from: peer) else { return }
         network.delegate?.peerNetwork(network, processEnded: peer)
     }
 
+    /// An established connection closed. The dialler reconnects automatically.
     func diallerDown(_ dialler: Dialler, reason: String) {
         if dialler.purpose == .bulk { beginNewSession(after: dialler) }
         guard connectedSince != nil, let network else { return }
@@ -123,10 +123,9 @@ final class PeerLink: DiallerOwner, BulkSenderOwner {
         network.delegate?.peerNetwork(network, disconnected: peer, reason: reason)
     }
 
-    /// `broken` dials again by itself, after its backoff.
+    /// Starts a new bulk session and redials its streams. `broken` redials automatically after its backoff.
     private func beginNewSession(after broken: Dialler?) {
         session = UInt64.random(in: .min ... .max)
-        isBulkReady = false
         bulk?.close()
         for stream in streams where stream !== broken {
             stream.stop()
@@ -135,22 +134,19 @@ final class PeerLink: DiallerOwner, BulkSenderOwner {
     }
 
     private func connectIfUp() {
-        guard controlLine != nil, isBulkReady, connectedSince == nil, let network else { return }
+        guard controlConnection != nil, isBulkUp, connectedSince == nil, let network else { return }
         connectedSince = .now()
-        connections += 1
+        connectCount += 1
         network.delegate?.peerNetwork(network, connected: peer)
-        // The delegate may have ended the link in that call.
+        // The delegate may have closed the link in its `connected` callback.
         if connectedSince != nil { network.delegate?.peerNetwork(network, bulkWritable: peer) }
     }
 
     // MARK: BulkSenderOwner
 
-    var roundTripMin: TimeAmount? { controlLine?.roundTrip?.shortest }
+    var roundTripMin: TimeAmount? { controlConnection?.roundTrip?.shortest }
 
-    func bulkReady() {
-        isBulkReady = true
-        connectIfUp()
-    }
+    func bulkReady() { connectIfUp() }
 
     func bulkWritable() {
         guard connectedSince != nil, let network else { return }
@@ -159,6 +155,67 @@ final class PeerLink: DiallerOwner, BulkSenderOwner {
 
     func bulkFailed(_ reason: String) {
         network?.configuration.logger.warning("the bulk session to member \(peer) is restarted: \(reason)")
-        streams.first?.line?.close(reason: reason)
+        streams.first?.connection?.close(reason: reason)
+    }
+}
+
+/// The status and counters of the connections to and from one peer.
+public struct LinkState: Sendable, Equatable {
+    /// Where the peer is dialled, `host:port`.
+    public var address: String
+    /// Whether the outgoing connections, on which this node sends, are up.
+    public var controlConnected: Bool
+    public var bulkConnected: Bool
+    /// Whether the incoming connections, on which this node receives, are up.
+    public var incomingControlConnected: Bool
+    public var incomingBulkConnected: Bool
+    /// Since when both outgoing connections, control and bulk, have been up.
+    public var connectedSince: NIODeadline?
+    /// The control connection's smoothed round-trip time; nil before the first pong.
+    public var roundTrip: Duration?
+    /// Total traffic on all connections with the peer, including keepalives and headers.
+    public var bytesIn: UInt64
+    public var bytesOut: UInt64
+    /// Bulk bytes accepted for sending but not yet written to a socket.
+    public var bulkQueuedBytes: Int
+    /// The remaining flow control credit for sending to the peer.
+    public var bulkCreditBytes: Int
+    /// Why the peer currently accepts no bulk data; empty if it does.
+    public var peerObstacle: String
+    /// Bulk bytes sent, before and after link compression.
+    public var bulk: BulkCounters
+    /// The zstd level in use; nil if the link does not compress.
+    public var compressionLevel: Int?
+    /// The TCP congestion control of the first bulk stream.
+    public var congestion: CongestionControl?
+    /// How many bulk connections there are.
+    public var streams: Int
+    /// How many times the link has been established.
+    public var connections: Int
+    public var droppedControlFrames: UInt64
+    /// The last error of a connection that is down; nil if all are up.
+    public var lastFailure: String?
+
+    init(_ link: PeerLink, incomingControl: PeerConnection?, incomingBulk: BulkReceiver?) {
+        let incoming = (incomingControl.map { [$0] } ?? []) + (incomingBulk?.connections ?? [])
+        address = link.address
+        controlConnected = link.controlConnection != nil
+        bulkConnected = link.isBulkUp
+        incomingControlConnected = incomingControl != nil
+        incomingBulkConnected = incomingBulk?.isConnected ?? false
+        connectedSince = link.connectedSince
+        roundTrip = link.controlConnection?.roundTrip?.duration
+        bytesIn = incoming.reduce(link.bytesIn) { $0 + $1.bytesIn }
+        bytesOut = incoming.reduce(link.bytesOut) { $0 + $1.bytesOut }
+        bulkQueuedBytes = link.bulk?.pendingBytes ?? 0
+        bulkCreditBytes = link.bulk?.credit.bytesLeft ?? 0
+        peerObstacle = link.bulk?.credit.obstacle ?? ""
+        bulk = link.bulk?.counters ?? BulkCounters()
+        compressionLevel = link.bulk?.compressionLevel
+        congestion = link.bulkConnections.first?.congestion
+        streams = link.bulkConnections.count
+        connections = link.connectCount
+        droppedControlFrames = link.droppedControlFrames
+        lastFailure = link.lastFailure
     }
 }

@@ -1,14 +1,15 @@
 import ClusterCore
+import FoundationEssentials
 import Logging
 import NIOCore
 import NIOPosix
 
-/// This node's lines to the other members. It carries opaque payloads, on a control connection and a bulk session a peer
-/// and direction: messages go out on the connections that this node dialled and come in on those it accepted.
+/// The transport between cluster members. It carries opaque payloads on one control connection and one bulk session per
+/// peer and direction: a node sends on the connections that it dialled, and receives on those that it accepted.
 ///
-/// Bound to one event loop: all methods but ``start(_:identity:on:delegate:)`` and ``close()`` must be called on it,
+/// Bound to one event loop: all methods except ``start(_:identity:on:delegate:)`` and ``close()`` must be called on it,
 /// and the delegate is called on it. `@unchecked Sendable` because all mutable state is confined to that loop.
-public final class PeerNetwork: @unchecked Sendable {
+public final class PeerNetwork: BulkReceiverOwner, @unchecked Sendable {
     public let eventLoop: any EventLoop
     public let configuration: Configuration
     /// The port really bound; differs from the configured one when that is 0.
@@ -20,15 +21,15 @@ public final class PeerNetwork: @unchecked Sendable {
     private var links: [NodeNumber: PeerLink] = [:]
     private var requests: [ObjectIdentifier: OutgoingRequest] = [:]
     private var isClosed = false
-    /// See ``setBulk(heldBytes:obstacle:)``.
+    /// The local backlog that reduces the peers' credit; see ``setBulk(heldBytes:obstacle:)``.
     private(set) var bulkHeldBytes = 0
     private(set) var bulkObstacle: String?
-    /// nil: without TLS.
+    /// The current TLS settings; nil if TLS is disabled.
     var security: LinkSecurity?
     public var isSecured: Bool { configuration.security != nil }
     var allowsEnrolment = false
-    var tunnelTurns = TunnelRateLimit()
-    private lazy var listener = Listener(network: self)
+    var tunnelRateLimit = TunnelRateLimit()
+    private lazy var listener = PeerListener(network: self)
 
     private init(
         _ configuration: Configuration, identity: PeerIdentity?, on eventLoop: any EventLoop,
@@ -74,13 +75,13 @@ public final class PeerNetwork: @unchecked Sendable {
         .flatMapErrorThrowing { throw PeerNetworkError.cannotBind(address, $0) }
     }
 
-    /// Without a delegate this node can already ask others, and refuses whatever they ask.
+    /// Sets the delegate. Until then the node can send requests, but refuses incoming ones.
     public func setDelegate(_ delegate: any PeerNetworkDelegate) {
         eventLoop.assertInEventLoop()
         if !isClosed { self.delegate = delegate }
     }
 
-    /// What callers are told while there is no delegate.
+    /// The refusal message for callers while the network has no delegate.
     var unavailableReason: String { isClosed ? "this node is shutting down" : "this node is still starting" }
 
     /// Why a member may not connect; nil when it may.
@@ -91,7 +92,7 @@ public final class PeerNetwork: @unchecked Sendable {
 
     // MARK: Membership
 
-    /// Tells the peers' side who this node is, once it has joined. A changed identity drops every line and dials anew.
+    /// Sets the identity used in handshakes, once the node has joined. Changing it closes and redials all connections.
     public func setIdentity(_ identity: PeerIdentity) {
         eventLoop.assertInEventLoop()
         guard identity != self.identity else { return }
@@ -101,9 +102,8 @@ public final class PeerNetwork: @unchecked Sendable {
         for link in links.values { link.dial() }
     }
 
-    /// Starts and stops dialling so that exactly `peers` are dialled: number to `host:port`. This node itself is left
-    /// out. Lines to and from a node that was a peer and no longer is are closed; a new address is dialled in the place
-    /// of the old one.
+    /// Sets the peers to connect to, as `host:port` by member number, ignoring this node. Connections with removed
+    /// peers are closed, and a changed address is redialled.
     public func setPeers(_ peers: [NodeNumber: String]) {
         eventLoop.assertInEventLoop()
         guard !isClosed else { return }
@@ -133,7 +133,7 @@ public final class PeerNetwork: @unchecked Sendable {
 
     // MARK: Sending
 
-    /// Sends at once; dropped when there is no line or its queue is full.
+    /// Sends a control payload immediately, or drops it if the connection is down or its queue is full.
     ///
     /// - Precondition: `payload` is at most ``Configuration/controlFrameBytesMax`` long.
     public func sendControl(_ payload: ByteBuffer, to peer: NodeNumber) {
@@ -156,37 +156,38 @@ public final class PeerNetwork: @unchecked Sendable {
 
     public func sendBulk(_ payload: ByteBuffer, to peer: NodeNumber) -> Bool { sendBulk([payload], to: peer) }
 
-    /// How many bytes may be handed over now; 0 when there is no bulk session, its queue is full, or the peer's credit is
-    /// used up. The delegate's `bulkWritable` tells when there is room again.
+    /// How many bulk bytes can be sent to `peer`; 0 without a session, queue space or credit. The delegate's
+    /// `bulkWritable` reports new capacity.
     public func bulkCapacity(to peer: NodeNumber) -> Int {
         eventLoop.assertInEventLoop()
         return links[peer]?.bulk?.capacity ?? 0
     }
 
-    /// What this node holds of the bulk it was given, for example until its disk has it: that much less is let in.
+    /// Reports how many received bulk bytes this node still holds, for example until they are on disk. The peers'
+    /// credit shrinks accordingly.
     ///
-    /// - Parameter obstacle: Why nothing more can be taken at all; the senders are told.
+    /// - Parameter obstacle: If set, no more credit is granted, and the senders receive this reason.
     public func setBulk(heldBytes: Int, obstacle: String? = nil) {
         eventLoop.assertInEventLoop()
         guard heldBytes != bulkHeldBytes || obstacle != bulkObstacle else { return }
         bulkHeldBytes = heldBytes
         bulkObstacle = obstacle
-        listener.tellCredit()
+        listener.sendCredit()
     }
 
-    /// nil for a node that is not a peer.
+    /// The status of the link to `peer`; nil if it is not a peer.
     public func linkState(of peer: NodeNumber) -> LinkState? {
         eventLoop.assertInEventLoop()
         guard let link = links[peer] else { return nil }
         return LinkState(
-            link, incomingControl: listener.controlLine(from: peer), incomingBulk: listener.receiver(from: peer))
+            link, incomingControl: listener.controlConnection(from: peer), incomingBulk: listener.receiver(from: peer))
     }
 
     // MARK: Requests
 
-    /// Asks the node at `address` (`host:port`), on a connection of its own. Works before this node has an identity.
+    /// Sends a request to `address` (`host:port`) on a new connection. Works before this node has an identity.
     ///
-    /// - Returns: the answer, or a ``PeerNetworkError``; code `refused` carries the other side's reason.
+    /// - Returns: The response, or a ``PeerNetworkError``. Code `refused` carries the other node's reason.
     public func request(_ payload: ByteBuffer, address: String, timeout: Duration) -> EventLoopFuture<ByteBuffer> {
         eventLoop.assertInEventLoop()
         let failure: PeerNetworkError
@@ -220,9 +221,9 @@ public final class PeerNetwork: @unchecked Sendable {
         return promise.futureResult
     }
 
-    // MARK: The end
+    // MARK: Shutdown
 
-    /// Closes the listener and every line. May be called from any thread, and more than once.
+    /// Closes the listener and all connections. Thread-safe and idempotent.
     public func close() -> EventLoopFuture<Void> {
         eventLoop.flatSubmit { self.closeOnLoop() }
     }
@@ -239,29 +240,108 @@ public final class PeerNetwork: @unchecked Sendable {
         return server.closeFuture
     }
 
-    /// Every connection with TLS that is there now.
+    /// All open connections that use TLS.
     var secureConnections: [PeerConnection] {
-        (listener.connections + links.values.flatMap(\.lines)).filter { $0.secured != nil }
+        (listener.connections + links.values.flatMap(\.connections)).filter { $0.secured != nil }
     }
 
     var acceptedCount: Int { listener.connections.count }
 
     /// Whether a connection is open that `peer` has dialled.
-    func hasLines(from peer: NodeNumber) -> Bool {
-        listener.controlLine(from: peer) != nil || listener.receiver(from: peer)?.isConnected == true
+    func hasConnections(from peer: NodeNumber) -> Bool {
+        listener.controlConnection(from: peer) != nil || listener.receiver(from: peer)?.isConnected == true
     }
 
-    /// Where a peer is dialled; nil when it is none, or its address makes no sense.
+    /// The address at which `peer` is dialled; nil for an unknown peer or an invalid address.
     func peerAddress(of peer: NodeNumber) -> PeerAddress? { links[peer].flatMap { PeerAddress($0.address) } }
 
     // MARK: For the listener
 
-    /// A peer connected: dial it now if the dialler is waiting for its next try.
-    func peerIsBack(_ peer: NodeNumber) { links[peer]?.dial() }
+    func deliver(bulk payload: ByteBuffer, from peer: NodeNumber) {
+        delegate?.peerNetwork(self, bulk: payload, from: peer)
+    }
 
-    /// Keeps the counters of an accepted connection that is gone.
-    func addPast(_ connection: PeerConnection, from peer: NodeNumber) {
+    func tunnelTarget(for hello: PeerHello) -> TunnelTarget {
+        delegate?.peerNetwork(self, tunnelFor: hello) ?? .refused(unavailableReason)
+    }
+
+    /// Skips the reconnect backoff for a peer that has just connected to this node.
+    func redialNow(_ peer: NodeNumber) { links[peer]?.dial() }
+
+    /// Adds the traffic of a closed incoming connection to its link's totals.
+    func addTraffic(_ connection: PeerConnection, from peer: NodeNumber) {
         links[peer]?.pastIncoming.bytesIn += connection.bytesIn
         links[peer]?.pastIncoming.bytesOut += connection.bytesOut
+    }
+}
+
+extension PeerNetwork {
+    /// Connects to a member's database through that member's agent, on a connection to its peer port. May be called from any
+    /// thread; the channel belongs to `eventLoop`.
+    ///
+    /// - Parameters:
+    ///   - purpose: `.tunnel` for the database itself, `.copy` for a copy of it, `.api` for the member's HTTP API.
+    ///   - initializer: adds the handlers that talk to the database, before anything is read.
+    ///   - opened: called on `eventLoop`, before the database's first bytes, with the address that the database sees.
+    /// - Returns: the channel, or a ``PeerNetworkError``.
+    public func openTunnel(
+        to peer: NodeNumber, on eventLoop: any EventLoop, for purpose: ConnectionPurpose = .tunnel,
+        initializer: @escaping @Sendable (any Channel) -> EventLoopFuture<Void>,
+        opened: @escaping @Sendable (_ channel: any Channel, _ address: String) -> Void
+    ) -> EventLoopFuture<any Channel> {
+        self.eventLoop.flatSubmit { self.tunnelRoute(to: peer, purpose) }.hop(to: eventLoop).flatMap { route in
+            let promise = eventLoop.makePromise(of: (any Channel).self)
+            DialledTunnel(route, promise: promise, opened: opened).start(on: eventLoop, initializer: initializer)
+            return promise.futureResult
+        }
+    }
+
+    private func tunnelRoute(to peer: NodeNumber, _ purpose: ConnectionPurpose) -> EventLoopFuture<TunnelRoute> {
+        func fail(_ reason: String) -> EventLoopFuture<TunnelRoute> {
+            eventLoop.makeFailedFuture(PeerNetworkError(.cannotConnect, reason))
+        }
+        guard let me = identity, let address = peerAddress(of: peer) else {
+            return fail("member \(peer) is not known here")
+        }
+        guard let wait = tunnelRateLimit.take(peer.rawValue, now: .now()) else {
+            return fail("too many tunnels to member \(peer) are being opened")
+        }
+        let route = TunnelRoute(
+            address: address,
+            hello: PeerHello(purpose: purpose, clusterID: me.clusterID, number: me.number, id: me.id, to: peer),
+            limits: configuration.limits, security: security,
+            wantedID: delegate?.peerNetwork(self, idOf: peer))
+        guard wait > .zero else { return eventLoop.makeSucceededFuture(route) }
+        return eventLoop.scheduleTask(in: wait) { route }.futureResult
+    }
+}
+
+extension PeerNetwork {
+    /// Replaces the certificates for new connections, and closes connections whose peer is no longer trusted. Call it
+    /// on the event loop.
+    ///
+    /// - Parameter allowsEnrolment: Whether callers without a certificate may request one.
+    public func setSecurity(_ security: LinkSecurity, allowsEnrolment: Bool, now: Date = Date()) {
+        eventLoop.assertInEventLoop()
+        let hasLostAuthority = self.security.map(security.trustsAll) != true
+        self.security = security
+        self.allowsEnrolment = allowsEnrolment
+        for connection in secureConnections where hasLostAuthority {
+            guard let certificate = connection.secured?.peer, !security.stillTrusts(certificate) else { continue }
+            connection.close(reason: "its certificate's CA is no longer trusted")
+        }
+        closeExpired(now: now)
+    }
+
+    /// Closes connections whose peer certificate has expired or is rejected by `objection`. Call it on the event loop.
+    public func closeExpired(now: Date = Date(), objection: (CertificateDetails) -> String? = { _ in nil }) {
+        eventLoop.assertInEventLoop()
+        guard security != nil else { return }
+        for connection in secureConnections {
+            guard let certificate = connection.secured?.peer,
+                let reason = certificate.validityProblem(at: now)?.message ?? objection(certificate)
+            else { continue }
+            connection.close(reason: reason)
+        }
     }
 }

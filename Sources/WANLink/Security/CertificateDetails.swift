@@ -1,17 +1,19 @@
 import ClusterCore
 import Cryptography
 import FoundationEssentials
+import Glibc
+import NIOCore
 
-/// What people and checks want to know of a certificate.
+/// The fields of an X.509 certificate that are displayed or validated.
 public struct CertificateDetails: Sendable, Hashable {
     /// The node's name; nil for an authority, and for a certificate that names no node.
     public var name: String?
-    /// As RFC 4514 writes it.
+    /// The subject's distinguished name, in RFC 4514 form.
     public var subject: String
     public var issuer: String
-    /// In hexadecimal.
+    /// The serial number, in hexadecimal.
     public var serial: String
-    /// Hosts and URIs.
+    /// The subject alternative names: hosts and URIs.
     public var alternativeNames: [String]
     public var notBefore: Date
     public var notAfter: Date
@@ -33,12 +35,12 @@ public struct CertificateDetails: Sendable, Hashable {
         fingerprint = certificate.fingerprint
     }
 
-    /// All certificates of a file, in its order.
+    /// Parses all certificates in PEM text, in order.
     public static func all(inPEM text: String) throws(SecurityError) -> [CertificateDetails] {
         try PEM.certificates(text).map(CertificateDetails.init)
     }
 
-    /// Why it is not valid at `now`; nil when it is.
+    /// An error if the certificate is expired or not yet valid at `now`; otherwise nil.
     public func validityProblem(at now: Date) -> SecurityError? {
         if now > notAfter {
             return SecurityError(.expired, "the certificate \(label) expired on \(notAfter.utc)")
@@ -51,10 +53,10 @@ public struct CertificateDetails: Sendable, Hashable {
         return nil
     }
 
-    /// Whole days until it ends, rounded down; negative when it has.
+    /// Whole days until the certificate expires, rounded down; negative after expiry.
     public func daysLeft(at now: Date) -> Int { Int((notAfter.timeIntervalSince(now) / 86_400).rounded(.down)) }
 
-    /// When it was made: ours begin a little earlier, for clocks that are behind.
+    /// When the certificate was issued, assuming that it was backdated as the cluster's CA does.
     public var issuedAt: Date { notBefore.addingTimeInterval(CertificateAuthority.backdatedBySeconds) }
 
     /// The host names and addresses among ``alternativeNames``.
@@ -63,19 +65,91 @@ public struct CertificateDetails: Sendable, Hashable {
     /// Whether a certificate can name this host.
     public static func isHost(_ text: String) -> Bool { CertificateName.general(text) != nil }
 
-    /// For messages.
+    /// Identifies the certificate in messages, by node name or subject.
     public var label: String { name.map { "of \($0)" } ?? "\"\(subject)\"" }
 }
 
 extension Certificate {
-    /// SHA-256 of its DER form.
+    /// The SHA-256 of the certificate's DER encoding.
     var fingerprint: [UInt8] { Digest.sha256(der) }
 }
 
 extension Date {
-    /// `2027-11-23 08:50:29 UTC`
+    /// The date formatted like `2027-11-23 08:50:29 UTC`.
     var utc: String {
         let text = formatted(Date.ISO8601FormatStyle(dateTimeSeparator: .space, timeZone: .gmt))
         return text.hasSuffix("Z") ? text.dropLast() + " UTC" : text
+    }
+}
+
+/// Finds the node id in a certificate: the alternative name `wolfscale:node:ID`, or for certificates from other tools,
+/// the only common name or else the first DNS name.
+enum CertificateName {
+    static let uriPrefix = "wolfscale:node:"
+
+    /// The node id in `certificate`; nil if it names no node or several.
+    static func of(_ certificate: Certificate) -> String? {
+        let uris = certificate.alternativeNames.compactMap { name -> String? in
+            guard case .uri(let uri) = name, uri.hasPrefix(uriPrefix) else { return nil }
+            return String(uri.dropFirst(uriPrefix.count))
+        }
+        if uris.count > 1 { return nil }
+        let hosts = certificate.alternativeNames.compactMap { if case .dns(let host) = $0 { host } else { nil } }
+        let name = uris.first ?? certificate.commonName ?? hosts.first
+        return name.flatMap { isNodeID($0) ? $0 : nil }
+    }
+
+    /// Whether `id` is a valid `node.id`: 1 to 64 letters, digits, hyphens, underscores and dots.
+    static func isNodeID(_ id: String) -> Bool {
+        id.utf8.count <= 64 && !id.isEmpty && id != "." && id != ".."
+            && id.utf8.allSatisfy { byte in
+                switch byte {
+                case UInt8(ascii: "a")...UInt8(ascii: "z"), UInt8(ascii: "A")...UInt8(ascii: "Z"),
+                    UInt8(ascii: "0")...UInt8(ascii: "9"), UInt8(ascii: "-"), UInt8(ascii: "_"), UInt8(ascii: "."):
+                    true
+                default: false
+                }
+            }
+    }
+
+    /// The alternative names of a node's certificate: the node, and the hosts it is dialled at.
+    ///
+    /// - Parameter hosts: host names and addresses; what is neither is left out.
+    static func alternatives(node: String, hosts: [String]) -> [AlternativeName] {
+        [.uri(uriPrefix + node)] + hosts.compactMap(general)
+    }
+
+    static func general(_ host: String) -> AlternativeName? {
+        if let bytes = SocketAddressBytes.parse(host) { return .address(bytes) }
+        let labels = host.trimmingPrefix("*.").split(separator: ".")
+        let isName = !labels.isEmpty && labels.allSatisfy { isNodeID(String($0)) } && host.utf8.count <= 253
+        return isName ? .dns(host) : nil
+    }
+
+    /// Formats a subject alternative name for display.
+    static func text(_ name: AlternativeName) -> String {
+        switch name {
+        case .dns(let host): host
+        case .address(let bytes): SocketAddressBytes.text(bytes) ?? bytes.hex
+        case .uri(let uri): uri
+        }
+    }
+}
+
+/// Converts IP addresses to and from the 4 or 16 bytes used in certificates.
+enum SocketAddressBytes {
+    /// The bytes of an IPv4 or IPv6 address; nil if `text` is neither.
+    static func parse(_ text: String) -> [UInt8]? {
+        var four: UInt32 = 0
+        if inet_pton(AF_INET, text, &four) == 1 { return withUnsafeBytes(of: four) { Array($0) } }
+        var sixteen: (UInt64, UInt64) = (0, 0)
+        if inet_pton(AF_INET6, text, &sixteen) == 1 { return withUnsafeBytes(of: sixteen) { Array($0) } }
+        return nil
+    }
+
+    static func text(_ bytes: [UInt8]) -> String? {
+        do { return try SocketAddress(packedIPAddress: ByteBuffer(bytes: bytes), port: 0).ipAddress } catch {
+            return nil
+        }
     }
 }

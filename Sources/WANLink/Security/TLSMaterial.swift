@@ -1,9 +1,9 @@
 import Cryptography
 import FoundationEssentials
 
-/// What a node needs to speak TLS: whom it trusts, its certificate and its key, read from their files' texts.
+/// A node's trusted CAs, certificate and private key.
 public struct TLSMaterial: Sendable {
-    /// The texts of the three files, as `[tls]` names them.
+    /// The PEM contents of the three files configured in `[tls]`.
     public struct Texts: Sendable, Equatable {
         public var ca: String
         public var certificate: String
@@ -16,10 +16,10 @@ public struct TLSMaterial: Sendable {
         }
     }
 
-    /// Which of the three files an error is about.
+    /// Identifies the TLS file that caused an error.
     public enum Part: Sendable, Hashable { case ca, certificate, privateKey }
 
-    /// The authorities that are trusted; several while one is being replaced by another.
+    /// The trusted CAs. There are several during a CA rotation.
     public let authorities: [CertificateDetails]
     public let certificate: CertificateDetails
     /// The CAs between the certificate and its root.
@@ -27,11 +27,11 @@ public struct TLSMaterial: Sendable {
     let chain: [Certificate]
     let keyPEM: String
 
-    /// Reads them and checks that they belong together. Validity and name are ``problem(node:now:)``'s.
+    /// Parses the CA, certificate and key, and checks that they match. `blame` is called with the file about to be
+    /// checked. ``problem(node:now:)`` checks expiry and name.
     public init(_ texts: Texts, blame: (Part) -> Void = { _ in }) throws(SecurityError) {
         blame(.ca)
-        var authorities: [CertificateDetails] = []
-        for certificate in try PEM.certificates(texts.ca) { authorities.append(CertificateDetails(certificate)) }
+        let authorities = try CertificateDetails.all(inPEM: texts.ca)
         if let stranger = authorities.first(where: { !$0.isAuthority }) {
             throw SecurityError(
                 .notAnAuthority, "the certificate \(stranger.label) is not an authority's",
@@ -66,7 +66,7 @@ public struct TLSMaterial: Sendable {
         keyPEM = texts.privateKey
     }
 
-    /// Why a node called `node` cannot use this at `now`; nil when it can.
+    /// Why the node `node` cannot use these certificates at `now`; nil if it can.
     public func problem(node: String, now: Date) -> SecurityError? {
         guard certificate.name == node else {
             return SecurityError(
@@ -95,6 +95,68 @@ public struct TLSMaterial: Sendable {
         authorities.first { authority in chain.contains { $0.isSigned(by: authority.certificate) } }
     }
 
-    /// When the last trusted authority ends.
+    /// When the last trusted CA expires.
     public var authoritiesEnd: Date { authorities.map(\.notAfter).max() ?? .distantPast }
+}
+
+/// Parses PEM certificates and keys, with errors that an operator can act on.
+enum PEM {
+    /// The size limit for PEM input, far above any real certificate file.
+    static let bytesMax = 1 << 20
+
+    static func certificates(_ text: String) throws(SecurityError) -> [Certificate] {
+        guard text.utf8.count <= bytesMax else {
+            throw SecurityError(.malformed, "it is longer than \(bytesMax) bytes")
+        }
+        let certificates: [Certificate]
+        do { certificates = try Certificate.all(inPEM: text) } catch {
+            throw SecurityError(.malformed, "it has no certificate that can be read (\(error))")
+        }
+        guard !certificates.isEmpty else {
+            throw SecurityError(
+                .malformed, "it holds no certificate (BEGIN CERTIFICATE)", remedy: Certificate.conversionAdvice)
+        }
+        return certificates
+    }
+
+    static func privateKey(_ text: String) throws(SecurityError) -> PrivateKey {
+        guard text.utf8.count <= bytesMax else {
+            throw SecurityError(.malformed, "it is longer than \(bytesMax) bytes")
+        }
+        guard text.contains("PRIVATE KEY-----") else {
+            throw SecurityError(.malformed, "it holds no private key (BEGIN PRIVATE KEY)")
+        }
+        do { return try PrivateKey(pem: text) } catch {
+            throw SecurityError(.malformed, "it holds no private key that can be read (\(error))")
+        }
+    }
+}
+
+/// Why a certificate, a key or a token cannot be used: what is wrong, and what to do about it.
+public struct SecurityError: Error, Sendable, Equatable, CustomStringConvertible {
+    public enum Code: Sendable, Hashable {
+        /// The certificate or key cannot be parsed or used.
+        case malformed
+        case keyMismatch
+        case foreignAuthority
+        case notAnAuthority
+        case expired
+        case notYetValid
+        case wrongName
+        case badRequest
+        case badToken
+    }
+
+    public var code: Code
+    public var message: String
+    /// Advice for the operator; empty if there is none.
+    public var remedy: String
+
+    public init(_ code: Code, _ message: String, remedy: String = "") {
+        self.code = code
+        self.message = message
+        self.remedy = remedy
+    }
+
+    public var description: String { remedy.isEmpty ? message : "\(message); \(remedy)" }
 }

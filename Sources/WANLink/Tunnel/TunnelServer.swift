@@ -2,70 +2,60 @@ import Channels
 import ClusterCore
 import Logging
 import NIOCore
-import NIOPosix
 
-/// The accepted tunnels: each a member's line, and a connection to this node's database for it.
+/// Manages the incoming tunnels, each of which pairs a member's connection with a local one.
 ///
-/// All state is confined to the loop.
+/// All state is confined to the event loop.
 final class TunnelServer {
-    private let tunnelsMax: Int
     private let eventLoop: any EventLoop
     private let logger: Logger
     private var tunnels: [ObjectIdentifier: AcceptedTunnel] = [:]
     private var limiter: LogLimiter
-    private var pacing = TunnelPacing<TunnelEnd>(
+    private var pacing = TunnelReadScheduler<TunnelEnd>(
         sliceBytesMax: TunnelLimits.sliceBytesMax, readBytesMax: TunnelLimits.readBytesMax)
     private var isSliceRunning = false
 
-    init(_ configuration: PeerNetwork.Configuration, on eventLoop: any EventLoop) {
-        tunnelsMax = configuration.tunnelsMax
-        logger = configuration.logger
-        limiter = LogLimiter(interval: configuration.warningInterval)
+    init(on eventLoop: any EventLoop, logger: Logger, limiter: LogLimiter) {
         self.eventLoop = eventLoop
+        self.logger = logger
+        self.limiter = limiter
     }
 
     var count: Int { tunnels.count }
 
-    func objection(to hello: PeerHello, _ network: PeerNetwork) -> String? {
-        if hello.purpose == .copy { return nil }
-        guard tunnels.count < tunnelsMax else { return "\(tunnelsMax) tunnels to this node's database are open" }
-        switch network.delegate?.peerNetwork(network, tunnelFor: hello) {
-        case .database, .socketFile: return nil
-        case .refused(let reason): return reason
-        case .none: return network.unavailableReason
+    func open(_ connection: PeerConnection, to target: TunnelTarget) { add(connection).start(target, on: eventLoop) }
+
+    func open(_ connection: PeerConnection, copy: CopyStream) {
+        switch copy {
+        case .socket(let descriptor): add(connection).start(socket: descriptor, on: eventLoop)
+        case .refused(let reason): connection.refuse(reason)
         }
     }
 
-    func open(_ line: PeerConnection, _ hello: PeerHello, _ network: PeerNetwork) {
-        if hello.purpose == .copy { return openCopy(line, hello, network) }
-        let target = network.delegate?.peerNetwork(network, tunnelFor: hello) ?? .refused(network.unavailableReason)
-        let tunnel = AcceptedTunnel(line, from: hello.number, server: self)
-        tunnels[ObjectIdentifier(line)] = tunnel
-        tunnel.start(target, on: eventLoop)
+    private func add(_ connection: PeerConnection) -> AcceptedTunnel {
+        let tunnel = AcceptedTunnel(connection, server: self)
+        tunnels[ObjectIdentifier(connection)] = tunnel
+        connection.limitReadsForTunnel()
+        return tunnel
     }
 
-    private func openCopy(_ line: PeerConnection, _ hello: PeerHello, _ network: PeerNetwork) {
-        switch network.delegate?.peerNetwork(network, copyFor: hello) {
-        case .socket(let descriptor):
-            let tunnel = AcceptedTunnel(line, from: hello.number, server: self)
-            tunnels[ObjectIdentifier(line)] = tunnel
-            tunnel.start(socket: descriptor, on: eventLoop)
-        case .refused(let reason): line.refuse(reason)
-        case .none: line.refuse(network.unavailableReason)
+    func received(_ bytes: ByteBuffer, on connection: PeerConnection) {
+        tunnels[ObjectIdentifier(connection)]?.fromPeer(bytes)
+    }
+    func peerWritable(_ connection: PeerConnection) { tunnels[ObjectIdentifier(connection)]?.peerWritable() }
+    func peerClosed(_ connection: PeerConnection) {
+        guard let tunnel = tunnels.removeValue(forKey: ObjectIdentifier(connection)) else { return }
+        for side in TunnelEnd.Side.allCases {
+            pacing.forget(TunnelEnd(connection: ObjectIdentifier(connection), side: side))
         }
+        tunnel.peerClosed()
     }
 
-    func received(_ bytes: ByteBuffer, on line: PeerConnection) { tunnels[ObjectIdentifier(line)]?.fromPeer(bytes) }
-    func lineWritable(_ line: PeerConnection) { tunnels[ObjectIdentifier(line)]?.lineWritable() }
-    func lineClosed(_ line: PeerConnection) {
-        guard let tunnel = tunnels.removeValue(forKey: ObjectIdentifier(line)) else { return }
-        for side in TunnelEnd.Side.allCases { pacing.forget(TunnelEnd(line: ObjectIdentifier(line), side: side)) }
-        tunnel.lineClosed()
-    }
-
-    /// Closes what a node that is no member any more has open.
+    /// Closes the tunnels of a removed member.
     func drop(_ peer: NodeNumber, reason: String) {
-        for tunnel in tunnels.values where tunnel.peer == peer { tunnel.line.close(reason: reason) }
+        for tunnel in tunnels.values where tunnel.connection.hello?.number == peer {
+            tunnel.connection.close(reason: reason)
+        }
     }
 
     func cannotReach(_ place: String, _ reason: String) {
@@ -74,11 +64,12 @@ final class TunnelServer {
 
     // MARK: Pacing
 
-    /// - Returns: whether that side of the tunnel may be read on; otherwise its ``AcceptedTunnel/resume(_:)`` comes.
-    func mayGoOn(_ end: TunnelEnd, after bytes: Int) -> Bool {
-        let mayGoOn = pacing.mayGoOn(end, after: bytes)
+    /// Charges a read to the tunnels' budget. If it returns false, that side must pause until
+    /// ``AcceptedTunnel/resume(_:)``.
+    func mayContinue(_ end: TunnelEnd, after bytes: Int) -> Bool {
+        let mayContinue = pacing.mayContinue(end, after: bytes)
         runSlices()
-        return mayGoOn
+        return mayContinue
     }
 
     private func runSlices() {
@@ -87,7 +78,7 @@ final class TunnelServer {
         eventLoop.assumeIsolated().scheduleTask(in: TunnelLimits.slice) { [weak self] in
             guard let self else { return }
             self.isSliceRunning = false
-            for end in self.pacing.nextSlice() { self.tunnels[end.line]?.resume(end.side) }
+            for end in self.pacing.nextSlice() { self.tunnels[end.connection]?.resume(end.side) }
             self.runSlices()
         }
     }
@@ -96,6 +87,82 @@ final class TunnelServer {
 /// One side of one tunnel.
 struct TunnelEnd: Hashable {
     enum Side: CaseIterable { case peer, database }
-    var line: ObjectIdentifier
+    var connection: ObjectIdentifier
     var side: Side
+}
+
+/// The local endpoint of a tunnel to this node's database or HTTP API.
+public enum TunnelTarget: Sendable, Equatable {
+    case database(PeerAddress)
+    case socketFile(String)
+    /// The tunnel is refused. Both sides log the reason.
+    case refused(String)
+}
+
+/// The answer to a member's request for a copy of this node's database.
+public enum CopyStream: Sendable, Equatable {
+    /// A connected socket to the copy's sender. The network takes ownership and relays bytes in both directions.
+    case socket(CInt)
+    /// The copy is refused. Both sides log the reason.
+    case refused(String)
+}
+
+/// Limits the tunnels' share of the event loop to a byte budget per time slice. Readers over the budget wait in FIFO
+/// order for a later slice. Has no I/O and no clock.
+struct TunnelReadScheduler<ID: Hashable> {
+    let sliceBytesMax: Int
+    /// The budget assumed for each paused reader when deciding how many to resume.
+    let readBytesMax: Int
+    private(set) var leftBytes: Int
+    private var queue: CircularBuffer<ID> = []
+    private var isWaiting: Set<ID> = []
+
+    init(sliceBytesMax: Int, readBytesMax: Int) {
+        self.sliceBytesMax = sliceBytesMax
+        self.readBytesMax = readBytesMax
+        leftBytes = sliceBytesMax
+    }
+
+    var isIdle: Bool { leftBytes == sliceBytesMax && queue.isEmpty }
+
+    /// Charges a read to the current time slice.
+    ///
+    /// - Returns: Whether the reader may continue. If not, a later ``nextSlice()`` returns its id.
+    mutating func mayContinue(_ id: ID, after bytes: Int) -> Bool {
+        leftBytes -= bytes
+        guard leftBytes <= 0 else { return true }
+        if isWaiting.insert(id).inserted { queue.append(id) }
+        return false
+    }
+
+    mutating func forget(_ id: ID) {
+        if isWaiting.remove(id) != nil { queue.removeAll { $0 == id } }
+    }
+
+    /// Starts a new time slice and returns the paused readers that its budget can resume.
+    mutating func nextSlice() -> [ID] {
+        // Bytes read over the previous slice's budget are charged to this one.
+        leftBytes = min(sliceBytesMax, leftBytes + sliceBytesMax)
+        let room = max(0, leftBytes) / readBytesMax
+        let released = Array(queue.prefix(room))
+        queue.removeFirst(released.count)
+        isWaiting.subtract(released)
+        return released
+    }
+}
+
+/// Limits the rate at which tunnels to each member are opened.
+struct TunnelRateLimit {
+    private var fullAt: [UInt16: NIODeadline] = [:]
+    private static let interval = TimeAmount.nanoseconds(1_000_000_000 / TunnelLimits.opensPerSecond)
+
+    /// Reserves a slot for opening a tunnel and returns the delay until then; nil if that exceeds the timeout.
+    mutating func take(_ member: UInt16, now: NIODeadline) -> TimeAmount? {
+        let earliest = now - Self.interval * Int(TunnelLimits.opensAtOnce)
+        let next = max(fullAt[member] ?? earliest, earliest)
+        let wait = max(.zero, next - now)
+        guard wait <= TunnelLimits.turnTimeout else { return nil }
+        fullAt[member] = next + Self.interval
+        return wait
+    }
 }
