@@ -107,7 +107,7 @@ extension Configuration {
     package var makesBackups: Bool { backup.destination != nil && node.role.hasDatabase && replication.mode == .quorum }
 
     /// How batches are stored.
-    package var logCodec: Codec { wal.compression ? .lz4 : .none }
+    package var logCodec: CompressionCodec { wal.compression ? .lz4 : .none }
 
     package func peerNetwork(logger: Logger) -> PeerNetwork.Configuration {
         let bind = peerBinding

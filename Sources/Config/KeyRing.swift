@@ -71,14 +71,14 @@ package struct KeyRing: Sendable {
     }
 
     /// How many segments of this host's log need each key; blocks.
-    package func logUsage(_ depth: LogInspector.Depth) throws(WALError) -> [KeyID?: Int] {
+    package func logUsage(_ depth: LogInspector.ScanDepth) throws(WALError) -> [KeyID?: Int] {
         let directory = dataDirectory + "/wal"
         guard FileManager.default.isReadableFile(atPath: directory) else { return [:] }
         return try LogInspector(directory: directory).keyUsage(depth)
     }
 
     /// Throws if the log cannot be written or read with these keys; blocks.
-    package func checkLog(_ depth: LogInspector.Depth) throws {
+    package func checkLog(_ depth: LogInspector.ScanDepth) throws {
         _ = try logKey()
         for case let id? in try logUsage(depth).keys where !all.contains(where: { $0.id == id }) {
             throw WALError.unknownKey(path: dataDirectory + "/wal", key: id)

@@ -65,7 +65,7 @@ package struct TableCatalog {
     private var cascadingKeys: [CascadingKey]?
 
     /// - Returns: nil when the table does not exist.
-    mutating func table(_ name: TableName, _ session: SQLSession) throws(SQLError) -> TableDefinition? {
+    package mutating func table(_ name: TableName, _ session: SQLSession) throws(SQLError) -> TableDefinition? {
         if let known = tables[name] { return known }
         let table = try Self.read(name, session)
         tables.updateValue(table, forKey: name)

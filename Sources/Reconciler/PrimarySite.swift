@@ -35,7 +35,7 @@ package final class PrimarySite: NodeComponent {
             !cluster.isStopping,
             switching.isDue
         else { return }
-        switch VoteMove.next(
+        switch VoterMigration.next(
             cluster.membership, leader: identity.number, isReady: leadership.consensus.members.hasCaughtUp)
         {
         case nil: nameArbiter()

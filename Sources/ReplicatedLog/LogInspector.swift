@@ -9,7 +9,7 @@ public struct LogInspector {
     private static let windowBytes = 1 << 20
 
     /// The result of inspecting one segment file.
-    public struct Segment: Sendable {
+    public struct SegmentReport: Sendable {
         public var path: String
         public var first: LSN
         public var fileBytes: UInt64
@@ -32,15 +32,15 @@ public struct LogInspector {
 
     /// Reads every segment, verifying headers and payload checksums.
     /// - Parameter visit: called for each batch in order.
-    public func inspect(_ visit: (Segment, Batch) -> Void = { _, _ in }) throws(WALError) -> [Segment] {
+    public func inspect(_ visit: (SegmentReport, Batch) -> Void = { _, _ in }) throws(WALError) -> [SegmentReport] {
         try store.list().map { first throws(WALError) in try inspect(first, visit) }
     }
 
     /// Which segments a key usage scan reads completely. A segment written by an earlier release may use several keys.
-    public enum Depth { case firstTransactions, newestSegment, allSegments }
+    public enum ScanDepth { case firstTransactions, newestSegment, allSegments }
 
     /// How many segments need each master key. Nil stands for transactions that are not encrypted.
-    public func keyUsage(_ depth: Depth) throws(WALError) -> [KeyID?: Int] {
+    public func keyUsage(_ depth: ScanDepth) throws(WALError) -> [KeyID?: Int] {
         var usage: [KeyID?: Int] = [:]
         let firsts = try store.list()
         for first in firsts {
@@ -69,10 +69,10 @@ public struct LogInspector {
         return keys
     }
 
-    private func inspect(_ first: LSN, _ visit: (Segment, Batch) -> Void) throws(WALError) -> Segment {
+    private func inspect(_ first: LSN, _ visit: (SegmentReport, Batch) -> Void) throws(WALError) -> SegmentReport {
         let file = try store.open(first)
         let size = try file.size()
-        var segment = Segment(path: store.path(first), first: first, fileBytes: size)
+        var segment = SegmentReport(path: store.path(first), first: first, fileBytes: size)
         let bytes = try SegmentHeader.bytes(in: file)
         do throws(SegmentHeader.DecodingFailure) {
             let header = try SegmentHeader(reading: bytes)
@@ -82,8 +82,8 @@ public struct LogInspector {
     }
 
     private func scan(
-        _ file: any DiskFile, from start: UInt64, size: UInt64, _ segment: inout Segment,
-        _ visit: (Segment, Batch) -> Void
+        _ file: any DiskFile, from start: UInt64, size: UInt64, _ segment: inout SegmentReport,
+        _ visit: (SegmentReport, Batch) -> Void
     ) {
         var scanner = BatchScanner(
             file, from: start, to: size, windowBytes: Self.windowBytes, cipher: store.options.cipher)

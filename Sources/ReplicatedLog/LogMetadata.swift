@@ -4,7 +4,7 @@ import NIOCore
 import Synchronization
 
 /// Which node of which cluster a log belongs to.
-public struct Identity: Hashable, Sendable, Codable {
+public struct MemberIdentity: Hashable, Sendable, Codable {
     public var clusterName: String
     public var clusterID: String
     /// The configured `node.id`.
@@ -25,7 +25,7 @@ public struct Identity: Hashable, Sendable, Codable {
 /// having lost its log.
 public struct LogMetadata: Hashable, Sendable, Codable {
     public var log: LogID
-    public var identity: Identity
+    public var identity: MemberIdentity
     /// Raft's current term and vote.
     public var hardState: HardState
     /// The newest committed membership that reached this log. Used once its entry has been purged.
@@ -37,7 +37,7 @@ public struct LogMetadata: Hashable, Sendable, Codable {
     public var installing: Baseline?
 
     public init(
-        log: LogID, identity: Identity, hardState: HardState = HardState(), membership: MembershipRecord? = nil,
+        log: LogID, identity: MemberIdentity, hardState: HardState = HardState(), membership: MembershipRecord? = nil,
         told: MembershipRecord? = nil
     ) {
         self.log = log

@@ -26,7 +26,7 @@ public final class ReplicatedLog {
     public var onAbandoned: ((LSN) throws(WALError) -> Void)?
 
     private let files: MetadataFiles
-    private let codec: Codec
+    private let codec: CompressionCodec
     private var marked: LSN
     /// What the next ``MetadataWrite`` must contain.
     private var unwritten: (metadata: Bool, committed: LSN?) = (false, nil)
@@ -55,7 +55,7 @@ public final class ReplicatedLog {
     }
 
     /// - Parameter codec: The compression for entries that this node proposes.
-    public init(_ stored: StoredLog, timing: RaftConfiguration, codec: Codec, now: Instant)
+    public init(_ stored: StoredLog, timing: RaftConfiguration, codec: CompressionCodec, now: Instant)
         throws(WALError)
     {
         var timing = timing
@@ -156,12 +156,12 @@ public final class ReplicatedLog {
 
     /// Decides a join request, as the leader. The caller proposes any resulting change, and accepts the node once it is
     /// committed.
-    public func admission(of joining: Member, now: Instant) -> Admission {
+    public func admission(of joining: Member, now: Instant) -> JoinDecision {
         guard raft.noOpCommitted, raft.membershipLSN <= raft.committed else { return .changePending }
-        return Admission.decide(joining, into: raft.membership) { raft.isSilent($0, now) }
+        return JoinDecision.decide(joining, into: raft.membership) { raft.isSilent($0, now) }
     }
 
-    private func encode(_ new: [Entry], first: LSN, codec: Codec) throws(WALError) -> Batch {
+    private func encode(_ new: [Entry], first: LSN, codec: CompressionCodec) throws(WALError) -> Batch {
         try Batch.encode(new, first: first, term: raft.term, codec: codec, appendedMs: entries.nextAppendedMs())
     }
 
@@ -196,7 +196,7 @@ public final class ReplicatedLog {
     /// Records a committed membership received from another member. It determines which peers this node connects to;
     /// voting still follows the local log.
     /// - Returns: Whether it is newer than the known membership.
-    public func told(_ record: MembershipRecord) -> Bool {
+    public func updateMembership(_ record: MembershipRecord) -> Bool {
         guard failure == nil, record.position.lsn > membershipLSN else { return false }
         metadata.told = record
         unwritten.metadata = true
@@ -348,6 +348,6 @@ extension ReplicatedLog {
 extension AppendRequest {
     /// The subset of `batches`, which follow ``prev``, that this append may include.
     public func carried(of batches: [Batch]) -> [Batch] {
-        passesOnThrough == nil ? batches : batches.filter { mayCarry($0.last) }
+        forwardsThrough == nil ? batches : batches.filter { mayCarry($0.last) }
     }
 }

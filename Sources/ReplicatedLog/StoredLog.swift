@@ -28,18 +28,18 @@ public struct StoredLog: Sendable {
 
     /// Creates the log of a cluster's first node, with the membership as its first entry.
     package static func bootstrap(
-        in directory: String, log: LogID, identity: Identity, membership: Membership, options: WALOptions,
+        in directory: String, log: LogID, identity: MemberIdentity, membership: Membership, options: WALOptions,
         logger: Logger, disk: any Disk = PosixDisk()
     ) throws(WALError) {
         let start = LogPosition(lsn: LSN(1), term: Term(1))
         let (entries, _) = try Log.open(
-            directory: directory, options: options, committed: .zero, logger: logger, disk: disk, writesItself: false
+            directory: directory, options: options, committed: .zero, logger: logger, disk: disk, hasWriterThread: false
         ) { _ in }
         let batch = try Batch.encode(
             [try Entry(membership: membership)], first: start.lsn, term: start.term, codec: .none,
             appendedMs: options.nowMs())
         try entries.append(batch)
-        if case .failure(let error)? = entries.writeHere(bytesMax: .max)?.result { throw error }
+        if case .failure(let error)? = entries.writeInline(bytesMax: .max)?.result { throw error }
         entries.close()
         // Write the metadata last: the log does not exist until that file does.
         try MetadataFile(disk: disk, directory: directory).save(
@@ -50,7 +50,7 @@ public struct StoredLog: Sendable {
 
     /// Creates the log of a cluster's first node whose database already has data. Entries will follow `baseline`.
     package static func begin(
-        in directory: String, log: LogID, identity: Identity, at baseline: Baseline, disk: any Disk = PosixDisk()
+        in directory: String, log: LogID, identity: MemberIdentity, at baseline: Baseline, disk: any Disk = PosixDisk()
     ) throws(WALError) {
         var metadata = LogMetadata(
             log: log, identity: identity,
@@ -63,7 +63,8 @@ public struct StoredLog: Sendable {
     /// Creates an empty log for a node that has been admitted to a cluster.
     /// - Parameter membership: The membership in the reply to the join request.
     package static func join(
-        in directory: String, log: LogID, identity: Identity, membership: MembershipRecord, disk: any Disk = PosixDisk()
+        in directory: String, log: LogID, identity: MemberIdentity, membership: MembershipRecord,
+        disk: any Disk = PosixDisk()
     ) throws(WALError) {
         try MetadataFile(disk: disk, directory: directory).save(
             LogMetadata(log: log, identity: identity, told: membership))
@@ -82,12 +83,12 @@ public struct StoredLog: Sendable {
     }
 
     /// Opens and recovers the log in `directory`, and completes an interrupted baseline installation.
-    /// - Parameter writesItself: If false, there is no writer thread and the caller must use
-    ///   ``Log/writeHere(bytesMax:)``.
+    /// - Parameter hasWriterThread: If false, there is no writer thread and the caller must use
+    ///   ``Log/writeInline(bytesMax:)``.
     /// - Parameter onDurable: Called on the writer thread after each sync. See also ``Log/notify(_:)``.
     package static func open(
         _ directory: String, options: WALOptions, logger: Logger, disk: any Disk = PosixDisk(),
-        writesItself: Bool = true,
+        hasWriterThread: Bool = true,
         onDurable: @escaping @Sendable (DurableNotice) -> Void = { _ in }
     ) throws(WALError) -> StoredLog {
         let file = MetadataFile(disk: disk, directory: directory)
@@ -101,7 +102,7 @@ public struct StoredLog: Sendable {
         }
         let (entries, recovery) = try Log.open(
             directory: directory, options: options, committed: committed, logger: logger, disk: disk,
-            writesItself: writesItself, onDurable: onDurable)
+            hasWriterThread: hasWriterThread, onDurable: onDurable)
         guard let baseline = metadata.installing else {
             return StoredLog(
                 metadata: metadata, entries: entries, recovery: recovery, committed: committed, file: file, mark: mark)

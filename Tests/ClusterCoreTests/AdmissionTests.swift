@@ -17,7 +17,7 @@ import Testing
             })
     }
 
-    private func decide(_ joining: Member, isSilent: Bool = true) -> Admission {
+    private func decide(_ joining: Member, isSilent: Bool = true) -> JoinDecision {
         .decide(joining, into: membership) { _ in isSilent }
     }
 

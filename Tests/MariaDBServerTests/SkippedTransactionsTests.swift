@@ -30,7 +30,7 @@ import Testing
             defer { log.close() }
             let entries = (1...9).map { Entry.transaction(Self.gtid($0), events: ByteBuffer(string: "x")) }
             try log.append(try Batch.encode(entries, first: LSN(1), term: Term(1), codec: .none), wakes: false)
-            _ = log.writeHere(bytesMax: .max)
+            _ = log.writeInline(bytesMax: .max)
 
             let (start, end) = (GTIDPosition([Self.gtid(3)]), GTIDPosition([Self.gtid(8)]))
             func missing(_ held: [UInt64]) throws -> GTID? {

@@ -49,7 +49,7 @@ import Testing
         #expect(found.log == LogID(9) && found.hardState == HardState(term: Term(7), votedFor: NodeNumber(3)))
         #expect(
             found.identity
-                == Identity(
+                == MemberIdentity(
                     clusterName: "shop", clusterID: "c-1", nodeID: "db-1", number: NodeNumber(2),
                     clusterSecret: [0, 255]))
         #expect(

@@ -17,7 +17,7 @@ import Testing
         return options
     }
 
-    private static func batch(_ sequence: UInt64, codec: Codec = .none) throws -> Batch {
+    private static func batch(_ sequence: UInt64, codec: CompressionCodec = .none) throws -> Batch {
         let events = ByteBuffer(string: String(repeating: secret, count: 9))
         return try Sample.batch(
             sequence, [.transaction(Sample.gtid(sequence), source: nil, events: events)], codec: codec)
@@ -30,7 +30,7 @@ import Testing
         }
     }
 
-    @Test(arguments: Codec.allCases) func filesHoldNoRows(codec: Codec) throws {
+    @Test(arguments: CompressionCodec.allCases) func filesHoldNoRows(codec: CompressionCodec) throws {
         let plain = try SimulatedLog()
         try plain.append(Self.batch(1))
         #expect(try Self.isReadable(plain.disk))

@@ -87,8 +87,8 @@ import WANLink
         #expect(limit.slowest == nil, "who is gone is not waited for")
     }
 
-    @Test(arguments: [Codec.lz4, .none], [true, false])
-    func appendsCrossACompressingLinkUnharmed(codec: Codec, groups: Bool) throws {
+    @Test(arguments: [CompressionCodec.lz4, .none], [true, false])
+    func appendsCrossACompressingLinkUnharmed(codec: CompressionCodec, groups: Bool) throws {
         var batches: [Batch] = []
         var first = LSN(5)
         for size in [10, 3_000, 0, 40_000] {

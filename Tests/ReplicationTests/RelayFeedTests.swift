@@ -96,7 +96,7 @@ import Testing
         defer { remove() }
         func write(_ lsn: UInt64, _ part: FragmentPart) throws {
             try log.append(try Self.fragment(lsn, part), wakes: false)
-            _ = log.writeHere(bytesMax: .max)
+            _ = log.writeInline(bytesMax: .max)
         }
         try write(1, .first)
         try write(2, .middle)

@@ -60,7 +60,7 @@ import Testing
             return (
                 AppendRequest(
                     term: term(), prev: position(), commit: lsn(), mayCarryEntries: true,
-                    passesOnThrough: flag() ? lsn() : nil), batches
+                    forwardsThrough: flag() ? lsn() : nil), batches
             )
         }
     }

@@ -38,7 +38,7 @@ struct CertificateRenewal: Sendable {
                 node: id, hosts: CertificateHosts.own(configuration), keyPEM: key)
             let issued = try await issue(request, asking: addresses, isWanted: isWanted)
             let material = try TLSMaterial(
-                TLSMaterial.Texts(ca: issued.ca, certificate: issued.certificate, privateKey: key))
+                TLSMaterial.PEMContents(ca: issued.ca, certificate: issued.certificate, privateKey: key))
             if let problem = material.problem(node: id, now: Date()) { throw problem }
             try await threads.runIfActive { try put(issued, makesKey ? key : nil, files) }
             return material

@@ -28,7 +28,7 @@ struct Enrolment {
         let enrolment = PeerRequest.Enrolment(
             secret: token.secret, request: try CertificateRequest.make(node: id, hosts: hosts, keyPEM: key))
         let issued = try await ask(enrolment, address, token)
-        let texts = TLSMaterial.Texts(ca: issued.ca, certificate: issued.certificate, privateKey: key)
+        let texts = TLSMaterial.PEMContents(ca: issued.ca, certificate: issued.certificate, privateKey: key)
         do {
             if let problem = try TLSMaterial(texts).problem(node: id, now: Date()) { throw problem }
         } catch { throw AgentError("\(address) gave a certificate that this node cannot use: \(error)") }
@@ -58,7 +58,7 @@ struct Enrolment {
         let deadline = ContinuousClock.now + patience
         while true {
             do {
-                let answer = try await PinnedRequest.send(
+                let answer = try await CertificatePinnedRequest.send(
                     payload, to: address, authority: token.authority, timeout: .seconds(15), on: NodeLoop.eventLoop
                 ).get()
                 switch try answer.decodeJSON(PeerAnswer.self) {

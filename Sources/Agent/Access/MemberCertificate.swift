@@ -113,6 +113,7 @@ final class MemberCertificate {
         NodeStatus.TLS(
             enabled: true, certificate: material.certificate.name,
             notAfter: material.certificate.notAfter.formatted(.iso8601),
-            daysLeft: material.certificate.daysLeft(at: now), caNotAfter: material.authoritiesEnd.formatted(.iso8601))
+            daysLeft: material.certificate.daysLeft(at: now), caNotAfter: material.authoritiesExpiry.formatted(.iso8601)
+        )
     }
 }

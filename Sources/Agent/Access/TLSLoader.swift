@@ -16,10 +16,10 @@ package enum TLSLoader {
 
     /// Without looking at name and validity.
     static func read(_ files: TLSFiles) throws(AgentError) -> TLSMaterial {
-        let texts = TLSMaterial.Texts(
+        let texts = TLSMaterial.PEMContents(
             ca: try text(files.ca, "tls.ca"), certificate: try text(files.certificate, "tls.certificate"),
             privateKey: try text(files.privateKey, "tls.private_key"))
-        var part = TLSMaterial.Part.ca
+        var part = TLSMaterial.FileKind.ca
         if let material = try finishRenewal(files, texts) { return material }
         do { return try TLSMaterial(texts) { part = $0 } } catch {
             let (key, path) =
@@ -33,7 +33,8 @@ package enum TLSLoader {
     }
 
     /// An agent that ended while it replaced its key has left the new one beside the old one.
-    private static func finishRenewal(_ files: TLSFiles, _ texts: TLSMaterial.Texts) throws(AgentError) -> TLSMaterial?
+    private static func finishRenewal(_ files: TLSFiles, _ texts: TLSMaterial.PEMContents) throws(AgentError)
+        -> TLSMaterial?
     {
         guard FileManager.default.fileExists(atPath: files.nextPrivateKey) else { return nil }
         var renewed = texts

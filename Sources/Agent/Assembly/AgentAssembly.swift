@@ -88,7 +88,7 @@ struct AgentAssembly {
     /// - Parameter failed: Called once, when the log cannot be written any more.
     @NodeLoop
     private func makeNode(
-        _ identity: Identity, _ log: StoredLog, _ store: StateStore, _ network: PeerNetwork, _ tls: ServiceTLS,
+        _ identity: MemberIdentity, _ log: StoredLog, _ store: StateStore, _ network: PeerNetwork, _ tls: ServiceTLS,
         failed: @escaping @Sendable (String) -> Void
     ) async throws -> Node {
         network.setIdentity(PeerIdentity(clusterID: identity.clusterID, number: identity.number, id: identity.nodeID))
@@ -122,7 +122,9 @@ struct AgentAssembly {
 
     /// Lets databases connect to the relay.
     @NodeLoop
-    private func startServer(of relay: Relay, _ identity: Identity, _ tls: ServiceTLS) async throws -> BinlogServer {
+    private func startServer(of relay: Relay, _ identity: MemberIdentity, _ tls: ServiceTLS) async throws
+        -> BinlogServer
+    {
         guard let bind = PeerAddress(configuration.relay.bindAddress) else {
             throw AgentError("relay.bind_address = \(configuration.relay.bindAddress) is not host:port")
         }

@@ -25,7 +25,7 @@ struct LogPreparation {
     let logger: Logger
 
     struct Start {
-        var identity: Identity
+        var identity: MemberIdentity
         /// Of a new member: whether it should begin with a copy of the data instead of the long log.
         var isCopyQuicker = false
     }
@@ -101,7 +101,7 @@ struct LogPreparation {
     }
 
     /// The first entry of a new cluster's log is its membership: this node alone.
-    private func bootstrap(_ log: LogID) async throws -> Identity {
+    private func bootstrap(_ log: LogID) async throws -> MemberIdentity {
         // An empty log and a full database do not fit: the first empty member could replace the data.
         if hasDatabase { throw Self.databaseWithoutLog(directory) }
         let held = try await attached?.heldTransactions()
@@ -123,7 +123,7 @@ struct LogPreparation {
             clusterName: configuration.cluster.name ?? "", galera: try await BridgeAssembly.identify(configuration),
             log: log)
         let welcome = try await MemberClient(network: network, logger: logger).join(applicant, through: addresses)
-        let identity = Identity(
+        let identity = MemberIdentity(
             clusterName: welcome.clusterName, clusterID: welcome.clusterID, nodeID: configuration.node.id,
             number: welcome.number, clusterSecret: welcome.clusterSecret)
         try RemovedMembers.learn(welcome.removed ?? [:], in: store)

@@ -64,7 +64,7 @@ struct StartChecks {
 
 extension Configuration {
     /// Throws if the data directory belongs to another node or cluster.
-    package func check(_ identity: Identity) throws(AgentError) {
+    package func check(_ identity: MemberIdentity) throws(AgentError) {
         if identity.nodeID != node.id {
             throw AgentError(
                 "\(node.dataDirectory) belongs to the node \(identity.nodeID), but node.id is "

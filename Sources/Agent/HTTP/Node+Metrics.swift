@@ -204,7 +204,7 @@ extension Node {
                 material.certificate.notAfter.timeIntervalSince1970),
             .gauge(
                 "wolfscale_tls_ca_end_seconds", "When the last trusted authority ends, since 1970.",
-                material.authoritiesEnd.timeIntervalSince1970),
+                material.authoritiesExpiry.timeIntervalSince1970),
         ]
     }
 

@@ -65,7 +65,7 @@ struct NodeAdministration: ClusterAdministration {
         let membership = node.cluster.membership
         guard let member = membership[id: id] else { throw .notFound(reason: "there is no member \(id)") }
         if let reason = node.backend.roleChangeObstacle { throw .refused(reason: reason) }
-        if request.role == .voter, membership.standsBy(member.site) {
+        if request.role == .voter, membership.isStandbySite(member.site) {
             throw .refused(
                 reason:
                     "\(id) gets a vote when its site becomes the primary one. To make it so: wolfscale switchover --site \(member.site)"

@@ -201,7 +201,7 @@ extension Node {
         of member: Member, _ progress: PeerProgress?, _ report: ReceivedReport?, _ contact: Duration?
     ) -> MemberState {
         // Whoever stands by waits for another site's loss, not for its own data.
-        let isJoining = member.promoteTo != nil && !cluster.membership.standsBy(member.site)
+        let isJoining = member.promoteTo != nil && !cluster.membership.isStandbySite(member.site)
         guard let report, let contact, contact < .milliseconds(2_500) else {
             return report == nil && isJoining ? .joining : .offline
         }

@@ -32,7 +32,7 @@ struct WALCommand: AsyncParsableCommand {
             if let find { return try StatementSearch(find).run(inspector, json: json) }
             var table = TextTable(
                 ["FIRST", "LAST", "TERM", "KIND", "ENTRIES", "BYTES", "GTIDS"], rightAligned: [0, 1, 2, 4, 5])
-            let segments: [LogInspector.Segment]
+            let segments: [LogInspector.SegmentReport]
             do {
                 segments = try inspector.inspect { _, batch in
                     if batches { json ? print(line(batch.header)) : table.add(row(batch.header)) }
@@ -64,7 +64,7 @@ struct WALCommand: AsyncParsableCommand {
             """
         }
 
-        private func show(_ segments: [LogInspector.Segment]) {
+        private func show(_ segments: [LogInspector.SegmentReport]) {
             if json {
                 for segment in segments {
                     let damage = segment.damage.map { "\"\($0.replacingOccurrences(of: "\"", with: "'"))\"" } ?? "null"

@@ -37,7 +37,7 @@ public struct CommitGate: Sendable {
     private var lastAcknowledged: SourcePosition?
     /// A binlog position to acknowledge as soon as this leader may acknowledge commits.
     private var owed: SourcePosition?
-    private var holds: Holds = []
+    private var holds: PauseReasons = []
 
     private struct PendingCommit {
         /// The LSN that must commit before the ACK; ``LSN/limit`` until the transaction is proposed.
@@ -104,21 +104,21 @@ public struct CommitGate: Sendable {
 
     public struct Transaction: Sendable, Hashable {
         public var gtid: GTID
-        public var part: CapturedPart
+        public var part: CapturedTransactionPart
         /// The binlog position at which the transaction ends.
         public var position: SourcePosition
         /// Whether the server requested a semi-sync ACK for the transaction.
         public var ackWanted: Bool
         public var bytes: Int
 
-        public init(gtid: GTID, part: CapturedPart, position: SourcePosition, ackWanted: Bool, bytes: Int) {
+        public init(gtid: GTID, part: CapturedTransactionPart, position: SourcePosition, ackWanted: Bool, bytes: Int) {
             (self.gtid, self.part, self.position) = (gtid, part, position)
             (self.ackWanted, self.bytes) = (ackWanted, bytes)
         }
     }
 
     /// What the caller must do with a captured transaction.
-    public enum Intake: Sendable, Hashable {
+    public enum CaptureAction: Sendable, Hashable {
         /// Propose the pending batch, then submit the transaction again.
         case proposeFirst
         /// Add the transaction to the pending batch.
@@ -131,7 +131,7 @@ public struct CommitGate: Sendable {
         case end(reason: String)
     }
 
-    public mutating func captured(_ transaction: Transaction) -> Intake {
+    public mutating func captured(_ transaction: Transaction) -> CaptureAction {
         guard term != nil, transaction.part != .abandoned else { return .skip }
         if transaction.part == .incident {
             guard gathered == 0 else { return .proposeFirst }
@@ -212,18 +212,18 @@ public struct CommitGate: Sendable {
     // MARK: Backpressure
 
     /// The reasons for which binlog reading is paused, which makes the server's commits wait.
-    public struct Holds: OptionSet, Sendable, Hashable {
+    public struct PauseReasons: OptionSet, Sendable, Hashable {
         public let rawValue: UInt8
         public init(rawValue: UInt8) { self.rawValue = rawValue }
 
         /// Too much is captured and not yet committed, or not yet on this node's disk.
-        public static let backlog = Holds(rawValue: 1)
+        public static let backlog = PauseReasons(rawValue: 1)
         /// The log has reached its size limit, or its disk is full.
-        public static let disk = Holds(rawValue: 2)
+        public static let disk = PauseReasons(rawValue: 2)
         /// Followers are too far behind with applying.
-        public static let appliers = Holds(rawValue: 4)
+        public static let appliers = PauseReasons(rawValue: 4)
         /// The files of a DDL statement are being synced.
-        public static let schemaFiles = Holds(rawValue: 8)
+        public static let schemaFiles = PauseReasons(rawValue: 8)
     }
 
     /// Whether binlog reading is paused, so that commits are delayed deliberately.
@@ -232,7 +232,7 @@ public struct CommitGate: Sendable {
 
     /// Sets or clears a reason to pause binlog reading.
     /// - Returns: true to resume reading, false to pause, nil for no change.
-    public mutating func hold(_ hold: Holds, _ isOn: Bool) -> Bool? {
+    public mutating func hold(_ hold: PauseReasons, _ isOn: Bool) -> Bool? {
         let was = isHeld
         if isOn { holds.formUnion(hold) } else { holds.subtract(hold) }
         return isHeld == was ? nil : was
@@ -241,7 +241,7 @@ public struct CommitGate: Sendable {
     /// Pauses or resumes binlog reading according to the backlog.
     /// - Parameter queuedBytes: Bytes not yet on the local disk. Faster followers may already have committed them.
     /// - Returns: true to resume reading, false to pause, nil for no change.
-    public mutating func weigh(queuedBytes: Int) -> Bool? {
+    public mutating func applyBackpressure(queuedBytes: Int) -> Bool? {
         let bytes = max(waitingBytes, queuedBytes)
         if bytes > Self.backlogBytesMax { return hold(.backlog, true) }
         return bytes < Self.backlogBytesMax / 2 ? hold(.backlog, false) : nil
@@ -249,7 +249,7 @@ public struct CommitGate: Sendable {
 }
 
 /// The kind of item that the binlog capture has read: a whole transaction, a fragment or a marker.
-public enum CapturedPart: Sendable, Hashable {
+public enum CapturedTransactionPart: Sendable, Hashable {
     /// A complete transaction.
     case whole
     /// A large transaction comes as `first`, any number of `middle`, `last`, with the same GTID and with nothing between.

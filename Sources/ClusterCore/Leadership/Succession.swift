@@ -72,7 +72,7 @@ public struct Succession {
         }
         guard target != node else { return "\(membership[node]?.id ?? "this node") leads already" }
         guard let member = membership[target], member.role.mayLead else {
-            if let member = membership[target], membership.standsBy(member.site) {
+            if let member = membership[target], membership.isStandbySite(member.site) {
                 return "\(member.id) has no vote, because another site is primary. To move the leader and all votes: "
                     + "wolfscale switchover --site \(member.site)"
             }

@@ -78,7 +78,7 @@ public struct Membership: Sendable, Hashable, Codable {
 ///
 /// A node that lost its log rejoins under its old id as a new member, without a vote until it has caught up. The
 /// entries that it acknowledged are gone, so it must not count in quorums that relied on them.
-public enum Admission: Sendable, Hashable {
+public enum JoinDecision: Sendable, Hashable {
     /// The node is already a member; the reply to its first join request was lost.
     case known(NodeNumber)
     /// The node joins through this membership change, with this number.
@@ -97,7 +97,7 @@ public enum Admission: Sendable, Hashable {
     /// - Parameter isSilent: Whether a member has not answered for an election timeout.
     public static func decide(
         _ joining: Member, into membership: Membership, isSilent: (NodeNumber) -> Bool
-    ) -> Admission {
+    ) -> JoinDecision {
         let known = membership[id: joining.id]
         if let known {
             if known.log == joining.log, joining.log != nil { return .known(known.number) }

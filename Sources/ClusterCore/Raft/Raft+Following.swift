@@ -22,7 +22,7 @@ extension Raft {
         guard isWellFormed(append) else {
             return effects.note(.malformed(from: peer, "its batches are not consecutive"))
         }
-        if append.isPassedOn {
+        if append.isForwarded {
             guard accept(passedOn: append, from: peer, now) else { return }
         } else if accept(leader: peer, of: append.term, now, &effects) {
             if !append.batches.isEmpty { follower.standby.isFed = false }
@@ -42,7 +42,7 @@ extension Raft {
         follower.leaderCommit = max(follower.leaderCommit, append.commit)
         advanceFollowerCommit(&effects)
         // Newly stored batches are acknowledged later, once they are durable.
-        if !stored, !append.isPassedOn { replyAccepted(to: peer, &effects) }
+        if !stored, !append.isForwarded { replyAccepted(to: peer, &effects) }
     }
 
     /// Whether a message comes from the current leader. Adopts the message's term if it is higher.

@@ -101,7 +101,7 @@ extension Raft {
     /// Returns false and changes nothing if the request is stale. Sending a stale request is harmless.
     @discardableResult
     public mutating func sent(_ request: AppendRequest, to peer: NodeNumber, through: LSN) -> Bool {
-        if request.passesOnThrough != nil { return sent(request, toNeighbour: peer, through: through) }
+        if request.forwardsThrough != nil { return sent(request, toNeighbour: peer, through: through) }
         guard request.term == term, let index = index(of: peer), let progress = leadership?.peers[index],
             progress.next.previous == request.prev.lsn, through >= request.prev.lsn, through <= log.last
         else { return false }

@@ -102,7 +102,7 @@ extension Raft {
         guard prev < limit || neighbour.awaitsAnswer, let prevTerm = log.term(at: prev) else { return nil }
         return AppendRequest(
             term: term, prev: LogPosition(lsn: prev, term: prevTerm), commit: follower.leaderCommit,
-            mayCarryEntries: prev < limit, passesOnThrough: limit)
+            mayCarryEntries: prev < limit, forwardsThrough: limit)
     }
 
     mutating func sent(_ request: AppendRequest, toNeighbour peer: NodeNumber, through: LSN) -> Bool {

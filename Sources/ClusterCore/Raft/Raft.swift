@@ -105,7 +105,7 @@ public struct Raft: Sendable {
         switch event {
         case .tick: tick(now, &effects)
         case .message(let peer, let message): receive(message, from: peer, now, &effects)
-        case .lineReset(let peer): probeAfterReconnect(to: peer, &effects)
+        case .connectionReset(let peer): probeAfterReconnect(to: peer, &effects)
         case .processEnded(let peer): processEnded(of: peer, now, &effects)
         case .durable(let position): advanceDurable(to: position, now, &effects)
         case .trimmed(let lsn): trim(through: lsn, &effects)

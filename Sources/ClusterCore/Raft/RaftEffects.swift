@@ -6,7 +6,7 @@ public enum RaftEvent: Sendable, Hashable {
     case message(from: NodeNumber, RaftMessage)
     /// The connection to the peer was replaced, so unacknowledged appends may be lost. The leader probes before sending
     /// more.
-    case lineReset(to: NodeNumber)
+    case connectionReset(to: NodeNumber)
     /// The peer's connections closed and its port refuses new ones, as when its process exits. Its followers campaign
     /// without waiting for the election timeout. A firewall can look the same, so the new leader waits out the old
     /// lease (``Raft/mayConfirm(_:)``).
@@ -101,12 +101,12 @@ public struct AppendRequest: Sendable, Hashable {
     /// If false, the append must be sent without batches.
     public let mayCarryEntries: Bool
     /// The highest LSN that a standby site's feeder may forward; nil if the leader sends the append.
-    public var passesOnThrough: LSN?
+    public var forwardsThrough: LSN?
 
     /// The AppendEntries message for this request, without batches.
     public var head: AppendEntries {
-        AppendEntries(term: term, prev: prev, batches: [], commit: commit, isPassedOn: passesOnThrough != nil)
+        AppendEntries(term: term, prev: prev, batches: [], commit: commit, isForwarded: forwardsThrough != nil)
     }
 
-    public func mayCarry(_ lsn: LSN) -> Bool { mayCarryEntries && lsn <= passesOnThrough ?? lsn }
+    public func mayCarry(_ lsn: LSN) -> Bool { mayCarryEntries && lsn <= forwardsThrough ?? lsn }
 }

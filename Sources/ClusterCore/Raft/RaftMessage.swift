@@ -83,10 +83,10 @@ public struct AppendEntries: Sendable, Hashable {
     /// The leader's commit index, which may lie beyond what this message carries.
     public var commit: LSN
     /// Whether a standby site's feeder forwarded this append, instead of the leader sending it.
-    public var isPassedOn: Bool
+    public var isForwarded: Bool
 
-    public init(term: Term, prev: LogPosition, batches: [BatchDescriptor], commit: LSN, isPassedOn: Bool = false) {
-        self.isPassedOn = isPassedOn
+    public init(term: Term, prev: LogPosition, batches: [BatchDescriptor], commit: LSN, isForwarded: Bool = false) {
+        self.isForwarded = isForwarded
         self.term = term
         self.prev = prev
         self.batches = batches

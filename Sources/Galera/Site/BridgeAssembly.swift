@@ -30,7 +30,7 @@ package struct BridgeAssembly {
 
     @NodeLoop
     package func makeDriver(
-        _ identity: Identity, leadership: Leadership, relayServer: BinlogServer
+        _ identity: MemberIdentity, leadership: Leadership, relayServer: BinlogServer
     ) throws -> BridgeDriver {
         let login = try Self.login(configuration)
         let address = try relayAddress(port: relayServer.localPort)

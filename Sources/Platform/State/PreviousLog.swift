@@ -11,7 +11,7 @@ extension StateStore {
             let tables = try db.run("SELECT 1 FROM sqlite_master WHERE name = 'identity'")
             let identities = "SELECT cluster_name, cluster_id, node_id, number, cluster_secret FROM identity"
             guard !tables.isEmpty, let row = try db.run(identities).first else { return nil }
-            let identity = Identity(
+            let identity = MemberIdentity(
                 clusterName: row[0].text ?? "", clusterID: row[1].text ?? "", nodeID: row[2].text ?? "",
                 number: try self.number(row[3]), clusterSecret: row[4].bytes ?? [])
             let state = try db.run("SELECT term, voted_for FROM hard_state").first

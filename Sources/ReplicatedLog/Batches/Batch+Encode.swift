@@ -3,14 +3,14 @@ import ClusterCore
 import NIOCore
 
 extension Batch {
-    /// Encodes entries that follow each other from `first` on. With ``Codec/lz4`` a payload that does not shrink is
+    /// Encodes entries that follow each other from `first` on. With ``CompressionCodec/lz4`` a payload that does not shrink is
     /// stored as it is.
     ///
     /// Throws ``WALError/invalidEntries(_:)`` when the entries cannot share a batch (only transactions can) or lack
     /// their GTID, ``WALError/tooLarge(what:actual:limit:)`` over ``entriesMax`` or ``rawBytesMax``.
     /// - Parameter appendedMs: When the leader adds it to its log, in milliseconds since 1970.
     public static func encode(
-        _ entries: [Entry], first: LSN, term: Term, codec: Codec, appendedMs: UInt64? = nil
+        _ entries: [Entry], first: LSN, term: Term, codec: CompressionCodec, appendedMs: UInt64? = nil
     ) throws(WALError) -> Batch {
         let kind = try commonKind(of: entries)
         guard first > .zero, first < .limit else { throw .invalidEntries("no entry can have LSN \(first)") }
@@ -29,7 +29,7 @@ extension Batch {
 
     /// Re-encodes the batch with another codec; a payload that does not shrink stays uncompressed. The result depends
     /// only on the entries and the liblz4 version, not on the previous codec.
-    public func recoded(_ codec: Codec) throws(WALError) -> Batch {
+    public func recoded(_ codec: CompressionCodec) throws(WALError) -> Batch {
         if header.codec == codec { return self }
         do throws(BatchDecodingError) { return Batch(header, raw: try rawPayload(), codec: codec) } catch {
             throw .invalidBatch(error)
@@ -37,7 +37,7 @@ extension Batch {
     }
 
     /// Builds a batch from its uncompressed payload, and compresses that with `codec` if it shrinks.
-    private init(_ header: BatchHeader, raw: ByteBuffer, codec: Codec) {
+    private init(_ header: BatchHeader, raw: ByteBuffer, codec: CompressionCodec) {
         self.init(header, capacity: raw.readableBytes) { header, bytes in
             header.codec = codec == .lz4 && LZ4.compress(raw, to: &bytes) ? .lz4 : .none
             if header.codec == .none { bytes.writeImmutableBuffer(raw) }

@@ -1,7 +1,7 @@
 import NIOCore
 
 /// Splits the entry bodies of a ``BatchGroup`` into streams of similar data, such as columns, which compress better.
-public protocol BodySplitting {
+public protocol EntryBodySplitter {
     /// Moves data from `body` into the streams and appends the remainder to `output`. Returns false and appends nothing
     /// if the body cannot be split.
     mutating func split(_ body: ByteBuffer, to output: inout ByteBuffer) -> Bool
@@ -9,8 +9,8 @@ public protocol BodySplitting {
     mutating func streams() -> [ByteBuffer]
 }
 
-/// Rebuilds the entry bodies that a ``BodySplitting`` split into streams.
-public protocol BodyJoining {
+/// Rebuilds the entry bodies that a ``EntryBodySplitter`` split into streams.
+public protocol EntryBodyJoiner {
     /// Takes the concatenated streams of a batch group. Fails if they are malformed.
     init?(_ streams: ByteBuffer)
     /// Reads the remainder of a split body from `input` and appends the rebuilt body of `length` bytes to `output`.
@@ -31,12 +31,12 @@ public enum BatchGroup {
     public static let bytesMax = 16 << 20
 
     /// Whether `bytes` starts with the magic number of a batch group.
-    public static func isOne(_ bytes: ByteBuffer) -> Bool {
+    public static func hasMagic(_ bytes: ByteBuffer) -> Bool {
         bytes.little(UInt32.self, at: bytes.readerIndex) == magic
     }
 
     /// Encodes a batch group as several buffers. Each large buffer holds one kind of data.
-    public static func write(_ batches: [Batch], _ splitting: some BodySplitting) throws(WALError) -> [ByteBuffer] {
+    public static func write(_ batches: [Batch], _ splitting: some EntryBodySplitter) throws(WALError) -> [ByteBuffer] {
         var splitting = splitting
         var skeleton = ByteBuffer()
         skeleton.writeMultipleIntegers(magic, UInt32(batches.count), UInt32(0), endianness: .little)
@@ -48,7 +48,7 @@ public enum BatchGroup {
     }
 
     /// Decodes a batch group into uncompressed batches.
-    public static func read<Joining: BodyJoining>(
+    public static func read<Joining: EntryBodyJoiner>(
         _ bytes: ByteBuffer, bytesMax: Int = bytesMax, _: Joining.Type
     ) throws(WALError) -> [Batch] {
         do throws(BatchDecodingError) {
@@ -76,7 +76,7 @@ public enum BatchGroup {
 
 /// Shortens entry bodies for transfer by removing what the receiver can recompute. One instance handles the bodies of
 /// one batch, in order.
-public protocol BodyTrimming {
+public protocol EntryBodyTrimmer {
     init()
     /// Appends the trimmed form of `body` to `output`. Returns false and appends nothing if it cannot be trimmed.
     mutating func trim(_ body: ByteBuffer, to output: inout ByteBuffer) -> Bool
@@ -93,11 +93,13 @@ public enum TrimmedBatch {
     static let magic: UInt32 = 0x3154_5357  // "WST1"
 
     /// Whether `bytes` starts with the magic number of a trimmed batch.
-    public static func isOne(_ bytes: ByteBuffer) -> Bool {
+    public static func hasMagic(_ bytes: ByteBuffer) -> Bool {
         bytes.little(UInt32.self, at: bytes.readerIndex) == magic
     }
 
-    public static func write<Trimming: BodyTrimming>(_ batch: Batch, _: Trimming.Type) throws(WALError) -> ByteBuffer {
+    public static func write<Trimming: EntryBodyTrimmer>(_ batch: Batch, _: Trimming.Type) throws(WALError)
+        -> ByteBuffer
+    {
         do throws(BatchDecodingError) {
             let header = batch.header
             var bytes = ByteBuffer()
@@ -110,7 +112,7 @@ public enum TrimmedBatch {
     }
 
     /// Decodes a trimmed batch into an uncompressed batch of at most `bytesMax` bytes.
-    public static func read<Trimming: BodyTrimming>(
+    public static func read<Trimming: EntryBodyTrimmer>(
         _ bytes: ByteBuffer, bytesMax: Int, _: Trimming.Type
     ) throws(WALError) -> Batch {
         do throws(BatchDecodingError) {

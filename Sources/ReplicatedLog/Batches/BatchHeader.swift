@@ -5,7 +5,7 @@ import NIOCore
 /// The metadata that precedes a batch's payload. The byte layout is in this module's README.
 public struct BatchHeader: Hashable, Sendable {
     public let kind: BatchKind
-    public internal(set) var codec: Codec
+    public internal(set) var codec: CompressionCodec
     public let first: LSN
     /// The number of entries in the batch.
     public let count: Int
@@ -116,7 +116,7 @@ extension BatchHeader {
         fieldsOf buffer: ByteBuffer, at start: Int, headerBytes: Int, isTimed: Bool
     ) throws(BatchDecodingError) {
         guard let kind = buffer.getInteger(at: start + 5, as: UInt8.self).flatMap(BatchKind.init),
-            let codec = buffer.getInteger(at: start + 6, as: UInt8.self).flatMap(Codec.init),
+            let codec = buffer.getInteger(at: start + 6, as: UInt8.self).flatMap(CompressionCodec.init),
             let count = buffer.little(UInt32.self, at: start + 12),
             let first = buffer.little(UInt64.self, at: start + 16),
             let term = buffer.little(UInt64.self, at: start + 24),

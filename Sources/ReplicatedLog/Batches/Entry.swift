@@ -81,7 +81,7 @@ public enum BatchKind: UInt8, Sendable, CaseIterable {
 }
 
 /// How a batch's payload is compressed.
-public enum Codec: UInt8, Sendable, CaseIterable {
+public enum CompressionCodec: UInt8, Sendable, CaseIterable {
     case none
     case lz4
 }

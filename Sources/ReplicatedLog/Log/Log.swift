@@ -33,37 +33,37 @@ public final class Log: Sendable {
     private let writer: LogWriter
     private let requests = Mutex<Void>(())
     private let thread: Mutex<JoinableThread?>
-    private let writesItself: Bool
+    private let hasWriterThread: Bool
 
     /// Opens or creates the log in `directory`, which must exist and be used by this process only.
     /// - Parameter committed: An LSN known to be committed and durable locally. Entries up to it must exist and are
     ///   never truncated.
-    /// - Parameter writesItself: If false, there is no writer thread and the caller must use ``writeHere(bytesMax:)``.
+    /// - Parameter hasWriterThread: If false, there is no writer thread and the caller must use ``writeInline(bytesMax:)``.
     /// - Parameter onDurable: Called on the writer thread after each sync. It must not truncate, reset or close the
     ///   log.
     package static func open(
         directory: String, options: WALOptions, committed: LSN, logger: Logger, disk: any Disk = PosixDisk(),
-        writesItself: Bool = true, onDurable: @escaping @Sendable (DurableNotice) -> Void
+        hasWriterThread: Bool = true, onDurable: @escaping @Sendable (DurableNotice) -> Void
     ) throws(WALError) -> (log: Log, recovery: RecoveryReport) {
         let store = SegmentStore(disk: disk, directory: directory, options: options)
         let recovered = try LogRecovery(store: store, committed: committed, logger: logger).run()
         let state = LogState(segments: recovered.segments, history: recovered.history)
         let log = try Log(
-            state: state, store: store, file: recovered.file, logger: logger, writesItself: writesItself,
+            state: state, store: store, file: recovered.file, logger: logger, hasWriterThread: hasWriterThread,
             onDurable: onDurable)
         return (log, recovered.report)
     }
 
     private init(
-        state: LogState, store: SegmentStore, file: any DiskFile, logger: Logger, writesItself: Bool,
+        state: LogState, store: SegmentStore, file: any DiskFile, logger: Logger, hasWriterThread: Bool,
         onDurable: @escaping @Sendable (DurableNotice) -> Void
     ) throws(WALError) {
         monitor = ConditionMonitor(state)
         self.store = store
         scan = LogScanner(monitor: monitor, store: store, files: SegmentFileCache(filesMax: store.options.openFilesMax))
         writer = LogWriter(scan: scan, file: file, logger: logger, onDurable: onDurable)
-        self.writesItself = writesItself
-        guard writesItself else {
+        self.hasWriterThread = hasWriterThread
+        guard hasWriterThread else {
             thread = Mutex(nil)
             return
         }
@@ -122,8 +122,8 @@ public final class Log: Sendable {
     /// if that is busy or more than `bytesMax` is queued.
     ///
     /// - Returns: The notice, instead of passing it to `onDurable`; nil if nothing was written.
-    public func writeHere(bytesMax: Int) -> DurableNotice? {
-        let notice = writer.writeHere(bytesMax: bytesMax)
+    public func writeInline(bytesMax: Int) -> DurableNotice? {
+        let notice = writer.writeInline(bytesMax: bytesMax)
         if notice == nil { wake() }
         return notice
     }
@@ -152,7 +152,7 @@ public final class Log: Sendable {
     }
 
     private func perform(_ request: LogWriter.BlockingRequest) throws(WALError) {
-        guard writesItself else {
+        guard hasWriterThread else {
             try monitor.withLock { state throws(WALError) in try state.checkRunning() }
             return try writer.execute(request)
         }

@@ -11,7 +11,7 @@ struct DurabilityCallback: Sendable {
 }
 
 /// The only modifier of segment files. Its thread writes all queued batches, syncs once (group commit) and reports the
-/// durable LSN. A caller may do the same inline (``writeHere(bytesMax:)``).
+/// durable LSN. A caller may do the same inline (``writeInline(bytesMax:)``).
 ///
 /// `@unchecked Sendable`: its variables belong to the thread that set ``LogState/isWriting``; all other state is behind
 /// the monitor.
@@ -97,7 +97,7 @@ final class LogWriter: @unchecked Sendable {
     /// or more than `bytesMax` is queued.
     ///
     /// - Returns: The notice, instead of passing it to `onDurable`; nil if nothing was written.
-    func writeHere(bytesMax: Int) -> DurableNotice? {
+    func writeInline(bytesMax: Int) -> DurableNotice? {
         let work = monitor.withLock { state -> ([Batch], generation: UInt64)? in
             guard !state.isWriting, state.request == nil, !state.isClosing, state.queuedBytes <= bytesMax else {
                 return nil

@@ -33,11 +33,11 @@ package struct NewCluster {
     }
 
     /// - Parameter data: Nil when the database is empty.
-    package func make(in directory: String, log: LogID, holding data: Data?) throws -> Identity {
+    package func make(in directory: String, log: LogID, holding data: Data?) throws -> MemberIdentity {
         guard configuration.node.role == .voter else {
             throw AgentError("the first node of a cluster must be a voter, not a \(configuration.node.role.rawValue)")
         }
-        let identity = Identity(
+        let identity = MemberIdentity(
             clusterName: configuration.cluster.name ?? "wolfscale", clusterID: UUID().uuidString.lowercased(),
             nodeID: configuration.node.id, number: NodeNumber(1),
             clusterSecret: (0..<32).map { _ in UInt8.random(in: 0...255) })

@@ -12,7 +12,7 @@ import ReplicatedLog
 @NodeLoop
 package final class NodeEnvironment {
     package let configuration: Configuration
-    package nonisolated let identity: Identity
+    package nonisolated let identity: MemberIdentity
     package let logger: Logger
     package let clock: any NodeClock
     /// The pool for blocking work, such as file I/O.
@@ -24,7 +24,7 @@ package final class NodeEnvironment {
     package let logDisk: DiskWatch
 
     package init(
-        configuration: Configuration, identity: Identity, replica: ReplicatedLog, store: StateStore,
+        configuration: Configuration, identity: MemberIdentity, replica: ReplicatedLog, store: StateStore,
         transport: any PeerTransport, clock: any NodeClock, threads: NIOThreadPool, logger: Logger
     ) {
         self.configuration = configuration
@@ -49,7 +49,7 @@ package protocol NodeComponent: AnyObject, Sendable {
 
 extension NodeComponent {
     package var configuration: Configuration { environment.configuration }
-    package var identity: Identity { environment.identity }
+    package var identity: MemberIdentity { environment.identity }
     package var logger: Logger { environment.logger }
     package var clock: any NodeClock { environment.clock }
     package var threads: NIOThreadPool { environment.threads }

@@ -9,15 +9,15 @@ import WANLink
 /// message that is large enough go as one group, in which the rows' values are sorted by table and column. A batch's
 /// checksum covers what it holds on either side, so it is checked over the whole way; entries, sizes before compression and
 /// terms stay as the leader made them.
-package struct AppendCompression: BulkPayloads {
+package struct AppendCompression: BulkPayloadConverter {
     /// How this node stores what comes.
-    let codec: Codec
+    let codec: CompressionCodec
     private let recent = RecentLayouts()
 
     /// Columns of a few rows don't compress better than rows.
     static let groupBytesMin = 2 << 10
 
-    package init(codec: Codec) { self.codec = codec }
+    package init(codec: CompressionCodec) { self.codec = codec }
 
     package func expand(_ parts: [ByteBuffer], bytesMax: Int, groups: Bool) throws -> [ByteBuffer] {
         try change(parts.joined()) { stored throws(WALError) in
@@ -57,8 +57,8 @@ package struct AppendCompression: BulkPayloads {
     }
 
     private func batches(in bytes: ByteBuffer) throws(WALError) -> [Batch] {
-        if BatchGroup.isOne(bytes) { return try BatchGroup.read(bytes, EventJoiner.self) }
-        if TrimmedBatch.isOne(bytes) {
+        if BatchGroup.hasMagic(bytes) { return try BatchGroup.read(bytes, EventJoiner.self) }
+        if TrimmedBatch.hasMagic(bytes) {
             return [try TrimmedBatch.read(bytes, bytesMax: ReplicatedLog.batchBytesMax, EventTrimming.self)]
         }
         var rest = bytes
@@ -74,9 +74,9 @@ package struct AppendCompression: BulkPayloads {
     }
 }
 
-extension EventTrimming: BodyTrimming {}
-extension EventSplitter: BodySplitting {}
-extension EventJoiner: BodyJoining {}
+extension EventTrimming: EntryBodyTrimmer {}
+extension EventSplitter: EntryBodySplitter {}
+extension EventJoiner: EntryBodyJoiner {}
 
 extension [ByteBuffer] {
     /// All of them in one.

@@ -130,5 +130,5 @@ package final class Capture: TransactionSource {
     package func logSynced() { if intake.gate.hasBacklog { intake.applyBackpressure() } }
 
     /// Stops or goes on reading from the server; its commits wait meanwhile.
-    package func hold(_ hold: CommitGate.Holds, _ isOn: Bool) { intake.hold(hold, isOn) }
+    package func hold(_ hold: CommitGate.PauseReasons, _ isOn: Bool) { intake.hold(hold, isOn) }
 }

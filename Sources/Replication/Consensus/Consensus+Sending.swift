@@ -28,7 +28,7 @@ extension Consensus {
 
     /// The peer's bulk line is a new one: what was under way on the one before is lost.
     package func connected(_ peer: NodeNumber) {
-        handle(.lineReset(to: peer))
+        handle(.connectionReset(to: peer))
         pump(peer)
     }
 

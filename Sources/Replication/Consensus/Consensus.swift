@@ -145,7 +145,8 @@ package final class Consensus: NodeComponent {
 
     /// Takes in a membership that a peer has sent ahead of the log, and connects to its members.
     package func received(membership: ByteBuffer, from peer: NodeNumber) {
-        do { if replica.told(try membership.decodeJSON(MembershipRecord.self)) { applyMembership() } } catch {
+        do { if replica.updateMembership(try membership.decodeJSON(MembershipRecord.self)) { applyMembership() } } catch
+        {
             logger.warning("cannot read a membership", metadata: ["peer": "\(peer)", "error": "\(error)"])
         }
     }

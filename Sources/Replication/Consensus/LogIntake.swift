@@ -96,7 +96,7 @@ package final class LogIntake {
     // MARK: Transactions
 
     /// What it returns besides `gather` and `skip` is for the capture to do.
-    package func take(_ transaction: CapturedTransaction) throws -> CommitGate.Intake {
+    package func take(_ transaction: CapturedTransaction) throws -> CommitGate.CaptureAction {
         let summary = CommitGate.Transaction(
             gtid: transaction.gtid, part: transaction.part,
             position: SourcePosition(file: transaction.file, offset: transaction.endOffset),
@@ -155,10 +155,10 @@ package final class LogIntake {
 
     // MARK: Reading
 
-    package func applyBackpressure() { setReading(gate.weigh(queuedBytes: consensus.log.queuedBytes)) }
+    package func applyBackpressure() { setReading(gate.applyBackpressure(queuedBytes: consensus.log.queuedBytes)) }
 
     /// Stops or goes on reading from the server.
-    package func hold(_ hold: CommitGate.Holds, _ isOn: Bool) { setReading(gate.hold(hold, isOn)) }
+    package func hold(_ hold: CommitGate.PauseReasons, _ isOn: Bool) { setReading(gate.hold(hold, isOn)) }
 
     private func setReading(_ on: Bool?) { if let on { source?.setReading(on) } }
 }

@@ -144,7 +144,7 @@ package final class MembershipAdministration: NodeComponent {
         guard cluster.isLeader, cluster.noOpCommitted else { return }
         let membership = cluster.membership
         for member in membership.members {
-            // Where a site is primary, ``VoteMove`` decides which databases vote.
+            // Where a site is primary, ``VoterMigration`` decides which databases vote.
             guard let role = member.promoteTo, membership.primarySite == nil || role == .witness, hasCaughtUp(member)
             else { continue }
             var promoted = member

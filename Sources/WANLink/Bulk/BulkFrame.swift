@@ -44,7 +44,7 @@ enum BulkError: Error, Equatable, CustomStringConvertible {
     case overdrawn(cost: UInt64, limit: UInt64)
     case decompression(String)
     case compression(String)
-    /// The ``BulkPayloads`` could not convert a payload.
+    /// The ``BulkPayloadConverter`` could not convert a payload.
     case content(String)
 
     var description: String {

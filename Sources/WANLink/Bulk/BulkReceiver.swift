@@ -28,7 +28,7 @@ final class BulkReceiver {
     private weak var network: (any BulkReceiverOwner)?
     private let logger: Logger
     private let rawBytesMax: Int
-    private let payloads: any BulkPayloads
+    private let payloads: any BulkPayloadConverter
 
     private var session: UInt64 = 0
     private var streams: [UInt8: PeerConnection] = [:]
@@ -44,7 +44,7 @@ final class BulkReceiver {
 
     init(
         from peer: NodeNumber, network: any BulkReceiverOwner, frameBytesMax: Int, windowBytes: Int,
-        payloads: any BulkPayloads, logger: Logger
+        payloads: any BulkPayloadConverter, logger: Logger
     ) {
         self.peer = peer
         self.network = network

@@ -22,7 +22,7 @@ final class BulkSender {
         /// The round-trip time at which compression starts. It stops below half of this. Zero always compresses, even
         /// before the first measurement.
         var compressFromRoundTrip: TimeAmount
-        var payloads: any BulkPayloads
+        var payloads: any BulkPayloadConverter
         /// The limit on queued payload bytes, before link compression.
         var queueBytesMax: Int
         /// The limit on unsent bytes per connection.

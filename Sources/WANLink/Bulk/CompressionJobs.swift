@@ -4,7 +4,7 @@ import NIOPosix
 
 /// Converts bulk payloads between their stored form, which is already compressed, and a form that the link can compress
 /// well. Called on worker threads.
-public protocol BulkPayloads: Sendable {
+public protocol BulkPayloadConverter: Sendable {
     /// Decompresses a payload before the link compresses it.
     ///
     /// - Parameter bytesMax: The size limit of the result. Data beyond it stays in its stored form.
@@ -18,7 +18,7 @@ public protocol BulkPayloads: Sendable {
 }
 
 /// Passes bulk payloads through unchanged.
-public struct PassthroughPayloadConverter: BulkPayloads {
+public struct PassthroughPayloadConverter: BulkPayloadConverter {
     public init() {}
     public func expand(_ parts: [ByteBuffer], bytesMax: Int, groups: Bool) -> [ByteBuffer] { parts }
     public func pack(_ payload: ByteBuffer) -> ByteBuffer { payload }
@@ -29,7 +29,7 @@ struct CompressionJob: Sendable {
     let payloads: [[ByteBuffer]]
     let level: Int
     let compressor: StreamCompressor
-    let content: any BulkPayloads
+    let content: any BulkPayloadConverter
     /// Whether the peer understands groups of batches.
     let groups: Bool
 
@@ -61,7 +61,7 @@ struct CompressionJob: Sendable {
 struct DecompressionJob: Sendable {
     let frame: BulkFrame
     let decompressor: StreamDecompressor
-    let content: any BulkPayloads
+    let content: any BulkPayloadConverter
 
     func run() throws(BulkError) -> [ByteBuffer] {
         var raw = try decompressor.decompress(frame.content, rawBytes: frame.rawBytes)

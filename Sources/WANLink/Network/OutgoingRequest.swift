@@ -67,7 +67,7 @@ final class OutgoingRequest: PeerConnectionOwner {
 }
 
 /// A request from a node that has no certificate yet. The server is verified against the CA pinned in a join token.
-public enum PinnedRequest {
+public enum CertificatePinnedRequest {
     /// - Parameters:
     ///   - address: `host:port`.
     ///   - authority: what the other side's certificate must be signed with: ``JoinToken/authority``.

@@ -27,7 +27,7 @@ extension PeerNetwork {
         public var compressFromRoundTrip: Duration = .milliseconds(1)
         /// The TCP congestion control algorithm for all connections; nil keeps the system default.
         public var congestion: String?
-        public var payloads: any BulkPayloads = PassthroughPayloadConverter()
+        public var payloads: any BulkPayloadConverter = PassthroughPayloadConverter()
         /// The limit on incoming connections, including those still in the handshake.
         public var acceptedConnectionsMax = 512
         /// The limit on tunnels to this node's database. They do not count towards `acceptedConnectionsMax`.

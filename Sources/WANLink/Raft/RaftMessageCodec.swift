@@ -129,7 +129,7 @@ public enum RaftMessageCodec {
     }
 
     private static func writeHead(of append: AppendEntries, batches: UInt32, to buffer: inout ByteBuffer) {
-        buffer.writeKind(append.isPassedOn ? .passedOn : .append)
+        buffer.writeKind(append.isForwarded ? .passedOn : .append)
         buffer.writeInteger(append.term.rawValue)
         buffer.write(append.prev)
         buffer.writeMultipleIntegers(append.commit.rawValue, batches)
@@ -161,7 +161,7 @@ public enum RaftMessageCodec {
             message = .append(
                 AppendEntries(
                     term: try buffer.term(), prev: try buffer.position(), batches: [], commit: try buffer.lsn("commit"),
-                    isPassedOn: kind == .passedOn))
+                    isForwarded: kind == .passedOn))
             batches = try buffer.batches()
         case .appendReply: message = .appendReply(AppendReply(term: try buffer.term(), verdict: try buffer.verdict()))
         case .heartbeat:

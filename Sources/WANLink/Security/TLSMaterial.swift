@@ -4,7 +4,7 @@ import FoundationEssentials
 /// A node's trusted CAs, certificate and private key.
 public struct TLSMaterial: Sendable {
     /// The PEM contents of the three files configured in `[tls]`.
-    public struct Texts: Sendable, Equatable {
+    public struct PEMContents: Sendable, Equatable {
         public var ca: String
         public var certificate: String
         public var privateKey: String
@@ -17,7 +17,7 @@ public struct TLSMaterial: Sendable {
     }
 
     /// Identifies the TLS file that caused an error.
-    public enum Part: Sendable, Hashable { case ca, certificate, privateKey }
+    public enum FileKind: Sendable, Hashable { case ca, certificate, privateKey }
 
     /// The trusted CAs. There are several during a CA rotation.
     public let authorities: [CertificateDetails]
@@ -29,7 +29,7 @@ public struct TLSMaterial: Sendable {
 
     /// Parses the CA, certificate and key, and checks that they match. `blame` is called with the file about to be
     /// checked. ``problem(node:now:)`` checks expiry and name.
-    public init(_ texts: Texts, blame: (Part) -> Void = { _ in }) throws(SecurityError) {
+    public init(_ texts: PEMContents, blame: (FileKind) -> Void = { _ in }) throws(SecurityError) {
         blame(.ca)
         let authorities = try CertificateDetails.all(inPEM: texts.ca)
         if let stranger = authorities.first(where: { !$0.isAuthority }) {
@@ -96,7 +96,7 @@ public struct TLSMaterial: Sendable {
     }
 
     /// When the last trusted CA expires.
-    public var authoritiesEnd: Date { authorities.map(\.notAfter).max() ?? .distantPast }
+    public var authoritiesExpiry: Date { authorities.map(\.notAfter).max() ?? .distantPast }
 }
 
 /// Parses PEM certificates and keys, with errors that an operator can act on.

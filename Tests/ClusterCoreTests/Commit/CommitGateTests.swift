@@ -25,8 +25,8 @@ import Testing
 
         @discardableResult
         mutating func capture(
-            _ sequence: UInt64, _ part: CapturedPart = .whole, bytes: Int = 100, ackWanted: Bool = true
-        ) -> CommitGate.Intake {
+            _ sequence: UInt64, _ part: CapturedTransactionPart = .whole, bytes: Int = 100, ackWanted: Bool = true
+        ) -> CommitGate.CaptureAction {
             let transaction = CommitGate.Transaction(
                 gtid: GTID(domain: 0, server: 1, sequence: sequence), part: part, position: Self.place(sequence),
                 ackWanted: ackWanted && part != .first && part != .middle, bytes: bytes)
@@ -104,7 +104,7 @@ import Testing
     @Test func aLargeTransactionIsAcknowledgedWithItsLastPiece() {
         var script = Script()
         script.capture(11)
-        for part in [CapturedPart.first, .middle, .last] { #expect(script.capture(12, part) == .gather) }
+        for part in [CapturedTransactionPart.first, .middle, .last] { #expect(script.capture(12, part) == .gather) }
         #expect(!script.gate.logged.covers(GTID(domain: 0, server: 1, sequence: 12)))
         script.capture(13)
         script.propose()
@@ -211,12 +211,14 @@ import Testing
         let (half, bytes) = (CommitGate.backlogBytesMax / 2, CommitGate.backlogBytesMax / 4)
         for sequence in UInt64(11)...14 { script.capture(sequence, bytes: bytes) }
         script.propose()
-        #expect(script.gate.weigh(queuedBytes: 0) == nil)
-        #expect(script.gate.weigh(queuedBytes: CommitGate.backlogBytesMax + 1) == false, "its own disk is behind")
+        #expect(script.gate.applyBackpressure(queuedBytes: 0) == nil)
+        #expect(
+            script.gate.applyBackpressure(queuedBytes: CommitGate.backlogBytesMax + 1) == false,
+            "its own disk is behind")
         #expect(script.gate.hold(.disk, true) == nil, "it is not read anyway")
         _ = script.commit(through: 103)
-        #expect(script.gate.weigh(queuedBytes: half) == nil)
-        #expect(script.gate.weigh(queuedBytes: 0) == nil, "its disk is full")
+        #expect(script.gate.applyBackpressure(queuedBytes: half) == nil)
+        #expect(script.gate.applyBackpressure(queuedBytes: 0) == nil, "its disk is full")
         #expect(script.gate.hold(.disk, false) == true)
         #expect(!script.gate.isHeld)
     }

@@ -74,7 +74,7 @@ struct ProvisioningTests {
         if written > 0 { _ = try survivor.propose(count: written, bytes: 10) }
         _ = survivor.handle(.durable(LogPosition(lsn: survivor.last, term: survivor.term)), now: ms(1))
         // The line is new, so that the first append asks only what the other has.
-        _ = survivor.handle(.lineReset(to: node(1)), now: ms(1))
+        _ = survivor.handle(.connectionReset(to: node(1)), now: ms(1))
         for step in UInt64(2)...20 where old.divergedAt == nil {
             var answers: [RaftMessage] = []
             if let request = survivor.nextAppend(to: node(1)) {

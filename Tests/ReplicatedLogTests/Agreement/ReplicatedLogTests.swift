@@ -14,7 +14,7 @@ import Testing
 
     private func disk() throws -> SimulatedDisk {
         let disk = SimulatedDisk()
-        let identity = Identity(
+        let identity = MemberIdentity(
             clusterName: "c", clusterID: "c-1", nodeID: "n1", number: NodeNumber(1), clusterSecret: [1])
         try StoredLog.adopt(
             LogMetadata(
@@ -26,7 +26,7 @@ import Testing
 
     private func open(_ disk: SimulatedDisk, as node: UInt16 = 1) throws -> ReplicatedLog {
         let stored = try StoredLog.open(
-            SimulatedLog.directory, options: .small, logger: quiet, disk: disk, writesItself: false
+            SimulatedLog.directory, options: .small, logger: quiet, disk: disk, hasWriterThread: false
         ) { _ in }
         return try ReplicatedLog(
             stored, timing: RaftConfiguration(node: NodeNumber(node), seed: 1), codec: .none, now: at(0))
@@ -106,7 +106,7 @@ import Testing
         #expect(log.raft.role == .leader)
         _ = try log.propose([.noOp])
         disk.inject(.error(28), at: disk.operations)
-        let notice = try #require(log.entries.writeHere(bytesMax: .max))
+        let notice = try #require(log.entries.writeInline(bytesMax: .max))
         #expect(log.durable(notice, now: at(3)).messages.isEmpty)
         #expect(throws: WALError.self) { try log.propose([.noOp]) }
         let output = log.handle(.tick, now: at(500))
@@ -120,7 +120,7 @@ import Testing
         let four = Self.members.setting(Member(id: "n4", number: NodeNumber(4), role: .learner, address: "n4:1"))
         for (message, batches) in [try append(1), try append(2, try Entry(membership: four))] {
             _ = try log.receive(message, batches: batches, from: NodeNumber(2), now: at(1))
-            let notice = try #require(log.entries.writeHere(bytesMax: .max))
+            let notice = try #require(log.entries.writeInline(bytesMax: .max))
             _ = log.durable(notice, now: at(1))
         }
         #expect(log.membership == four)
@@ -142,7 +142,7 @@ import Testing
             let entry = lsn == 2 ? try Entry(membership: four) : Sample.transaction(lsn, size: 900)
             let (message, batches) = try append(lsn, entry)
             _ = try log.receive(message, batches: batches, from: NodeNumber(2), now: at(1))
-            _ = log.durable(try #require(log.entries.writeHere(bytesMax: .max)), now: at(1))
+            _ = log.durable(try #require(log.entries.writeInline(bytesMax: .max)), now: at(1))
         }
         #expect(log.hasUnwrittenMetadata)
         writeMetadata(log)
@@ -164,7 +164,7 @@ import Testing
             let log = try open(disk)
             let (message, batches) = try append(1)
             _ = try log.receive(message, batches: batches, from: NodeNumber(2), now: at(1))
-            _ = log.durable(try #require(log.entries.writeHere(bytesMax: .max)), now: at(1))
+            _ = log.durable(try #require(log.entries.writeInline(bytesMax: .max)), now: at(1))
             disk.inject(.powerLoss, at: disk.operations + operation)
             _ = log.install(baseline, asOf: Term(4), now: at(2))
             for seed in UInt64(0)..<3 {
@@ -212,7 +212,7 @@ import Testing
         let log = try open(disk)
         let five = Self.members.setting(Member(id: "n5", number: NodeNumber(5), role: .voter, address: "n5:1"))
         let record = MembershipRecord(position: LogPosition(lsn: LSN(70), term: Term(2)), membership: five)
-        #expect(log.told(record) && !log.told(record))
+        #expect(log.updateMembership(record) && !log.updateMembership(record))
         #expect(log.membership == five && log.raft.membership == Self.members)
         writeMetadata(log)
         let again = try open(disk.powerLost(seed: 1))
@@ -222,7 +222,7 @@ import Testing
     /// It used to know nobody until its first append, and took every certificate of the authority for a member's.
     @Test func aNodeKnowsTheMembersFromTheMomentItJoined() throws {
         let disk = SimulatedDisk()
-        let identity = Identity(
+        let identity = MemberIdentity(
             clusterName: "c", clusterID: "c-1", nodeID: "n4", number: NodeNumber(4), clusterSecret: [1])
         let joined = Self.members.setting(Member(id: "n4", number: NodeNumber(4), role: .learner, address: "n4:1"))
         try StoredLog.join(

@@ -7,7 +7,7 @@ import Testing
 /// Several batches on their way over a compressing link.
 @Suite struct BatchGroupTests {
     /// Takes the last byte of each body out.
-    private struct LastBytes: BodySplitting {
+    private struct LastBytes: EntryBodySplitter {
         private var taken = ByteBuffer()
         mutating func split(_ body: ByteBuffer, to output: inout ByteBuffer) -> Bool {
             guard let last = body.readableBytesView.last, last % 3 != 0 else { return false }
@@ -17,7 +17,7 @@ import Testing
         }
         mutating func streams() -> [ByteBuffer] { [taken] }
     }
-    private struct LastBytesAgain: BodyJoining {
+    private struct LastBytesAgain: EntryBodyJoiner {
         private var streams: ByteBuffer
         init?(_ streams: ByteBuffer) { self.streams = streams }
         mutating func join(_ length: Int, from input: inout ByteBuffer, to output: inout ByteBuffer) -> Bool {
@@ -52,7 +52,7 @@ import Testing
         var random = SplitMix64(seed: seed)
         let batches = try batches(&random)
         let wire = try wire(batches)
-        #expect(BatchGroup.isOne(wire) && !TrimmedBatch.isOne(wire) && !BatchGroup.isOne(batches[0].bytes))
+        #expect(BatchGroup.hasMagic(wire) && !TrimmedBatch.hasMagic(wire) && !BatchGroup.hasMagic(batches[0].bytes))
         #expect(try BatchGroup.read(wire, LastBytesAgain.self) == batches.map { try $0.recoded(.none) }, "seed \(seed)")
     }
 

@@ -4,7 +4,7 @@ import ReplicatedLog
 import Testing
 
 @Suite struct BatchTests {
-    @Test(arguments: Codec.allCases) func roundTrip(codec: Codec) throws {
+    @Test(arguments: CompressionCodec.allCases) func roundTrip(codec: CompressionCodec) throws {
         let entries = [
             Sample.transaction(7), Sample.transaction(8, size: 0), Sample.transaction(20),
             Sample.transaction(9, server: 2),

@@ -7,7 +7,7 @@ import Testing
 /// A batch on its way over a compressing link.
 @Suite struct TrimmedBatchTests {
     /// Leaves a body's last byte out when it is the sum of the others; else it has no shorter form.
-    private struct Sums: BodyTrimming {
+    private struct Sums: EntryBodyTrimmer {
         mutating func trim(_ body: ByteBuffer, to output: inout ByteBuffer) -> Bool {
             guard let last = body.readableBytesView.last,
                 body.readableBytesView.dropLast().reduce(0, &+) == last
@@ -35,13 +35,15 @@ import Testing
         }
     }
 
-    @Test(arguments: Fuzz.seeds(40), [Codec.lz4, .none]) func aBatchComesBackByteForByte(seed: UInt64, codec: Codec)
+    @Test(arguments: Fuzz.seeds(40), [CompressionCodec.lz4, .none]) func aBatchComesBackByteForByte(
+        seed: UInt64, codec: CompressionCodec
+    )
         throws
     {
         var random = SplitMix64(seed: seed)
         let batch = try Sample.batch(1, entries(&random), term: 3, codec: codec)
         let wire = try TrimmedBatch.write(batch, Sums.self)
-        #expect(TrimmedBatch.isOne(wire) && !TrimmedBatch.isOne(batch.bytes))
+        #expect(TrimmedBatch.hasMagic(wire) && !TrimmedBatch.hasMagic(batch.bytes))
         let received = try TrimmedBatch.read(wire, bytesMax: 1 << 20, Sums.self)
         #expect(received == (try batch.recoded(.none)), "seed \(seed)")
         #expect(try received.recoded(.lz4).bytes == batch.recoded(.lz4).bytes)

@@ -41,7 +41,7 @@ struct EntryGenerator {
                 entries.append(.transaction(gtid, source: random.chance(70) ? source() : nil, events: body(300)))
             }
         }
-        let codec: Codec = random.chance(50) ? .lz4 : .none
+        let codec: CompressionCodec = random.chance(50) ? .lz4 : .none
         return (try Batch.encode(entries, first: model.last.next, term: term, codec: codec), entries)
     }
 

@@ -111,7 +111,7 @@ struct ModelRun {
         do {
             if random.chance(50) {
                 for batch in batches { try log.append(batch, wakes: false) }
-                if let notice = log.writeHere(bytesMax: random.int(0...20_000)) { notices.receive(notice) }
+                if let notice = log.writeInline(bytesMax: random.int(0...20_000)) { notices.receive(notice) }
             } else {
                 try log.append(contentsOf: batches)
             }

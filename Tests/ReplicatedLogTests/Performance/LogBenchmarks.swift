@@ -83,7 +83,7 @@ struct LogBenchmarks {
         let batchCount = UInt64(gigabytes) * 16_384
         let perBatch: UInt64 = 32
         let bodies = (0..<1024).map { Sample.body(2048, salt: UInt64($0)) }
-        func encode(_ number: UInt64, _ codec: Codec) throws(WALError) -> Batch {
+        func encode(_ number: UInt64, _ codec: CompressionCodec) throws(WALError) -> Batch {
             let first = number * perBatch + 1
             return try Batch.encode(
                 (first..<first + perBatch).map { .transaction(Sample.gtid($0), events: bodies[Int($0 % 1024)]) },
@@ -130,7 +130,7 @@ struct LogBenchmarks {
 
     @Test func latencyOfTermAndVote() throws {
         let directory = try TemporaryDirectory()
-        let identity = Identity(
+        let identity = MemberIdentity(
             clusterName: "c", clusterID: "c", nodeID: "n", number: NodeNumber(1),
             clusterSecret: [UInt8](repeating: 1, count: 32))
         let file = MetadataFile(disk: PosixDisk(), directory: directory.path)

@@ -24,14 +24,15 @@ enum Sample {
     }
 
     static func batch(
-        _ first: UInt64, _ entries: [Entry], term: UInt64 = 1, codec: Codec = .lz4
+        _ first: UInt64, _ entries: [Entry], term: UInt64 = 1, codec: CompressionCodec = .lz4
     ) throws(WALError) -> Batch {
         try Batch.encode(entries, first: LSN(first), term: Term(term), codec: codec)
     }
 
     /// One batch of the transactions with these sequence numbers, at these LSNs.
     static func transactions(
-        _ range: ClosedRange<UInt64>, first: UInt64? = nil, term: UInt64 = 1, size: Int = 100, codec: Codec = .lz4
+        _ range: ClosedRange<UInt64>, first: UInt64? = nil, term: UInt64 = 1, size: Int = 100,
+        codec: CompressionCodec = .lz4
     ) throws(WALError) -> Batch {
         try batch(first ?? range.lowerBound, range.map { transaction($0, size: size) }, term: term, codec: codec)
     }

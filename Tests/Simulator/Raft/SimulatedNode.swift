@@ -47,8 +47,8 @@ final class SimulatedNode {
         self.clock = clock
     }
 
-    var identity: Identity {
-        Identity(clusterName: "sim", clusterID: "sim", nodeID: "n\(index + 1)", number: number, clusterSecret: [])
+    var identity: MemberIdentity {
+        MemberIdentity(clusterName: "sim", clusterID: "sim", nodeID: "n\(index + 1)", number: number, clusterSecret: [])
     }
 
     var hasLog: Bool {
@@ -71,7 +71,7 @@ final class SimulatedNode {
         options.cacheBytesMax = 16 << 10
         options.nowMs = { time / 1_000_000 }
         let stored = try StoredLog.open(
-            Self.directory, options: options, logger: Self.logger, disk: disk, writesItself: false
+            Self.directory, options: options, logger: Self.logger, disk: disk, hasWriterThread: false
         ) { _ in }
         let timing = RaftConfiguration(
             node: number, electionTimeoutMin: .milliseconds(150), electionTimeoutMax: .milliseconds(300),

@@ -35,7 +35,7 @@ extension Simulation {
     /// Healed links use new connections.
     private func resetLines() throws {
         for node in nodes.indices where nodes[node].replica != nil {
-            for peer in nodes where peer.index != node { try handle(.lineReset(to: peer.number), at: node) }
+            for peer in nodes where peer.index != node { try handle(.connectionReset(to: peer.number), at: node) }
         }
     }
 
@@ -107,7 +107,7 @@ extension Simulation {
             id: "n\(index + 1)", number: NodeNumber(1), role: role, address: "n\(index + 1)", log: log)
         switch leader.admission(of: joining, now: nodes[place].clock.local(time)) {
         case .known(let number):
-            let identity = Identity(
+            let identity = MemberIdentity(
                 clusterName: "sim", clusterID: "sim", nodeID: joining.id, number: number, clusterSecret: [])
             guard let record = leader.committedMembership else { return }
             // Segments without metadata were set aside.
@@ -220,7 +220,7 @@ extension Simulation {
         if chance.below(12) == 0 {
             return try change(to: old.moving(to: old.primarySite == "west" ? "east" : "west"), at: index)
         }
-        let step = VoteMove.next(old, leader: nodes[index].number) { member in
+        let step = VoterMigration.next(old, leader: nodes[index].number) { member in
             raft.progress(of: member.number).map { $0.state == .replicate && raft.last - $0.match < 100 } ?? false
         }
         switch step {

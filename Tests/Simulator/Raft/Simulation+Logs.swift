@@ -15,7 +15,7 @@ extension Simulation {
 
     func receive(_ message: RaftMessage, _ batches: [Batch], from peer: NodeNumber, at index: Int) throws {
         let node = nodes[index]
-        if case .append(let append) = message, append.isPassedOn, let last = batches.last {
+        if case .append(let append) = message, append.isForwarded, let last = batches.last {
             counts.passedOn += batches.count
             guard last.last <= ledger.committedEnd.lsn else {
                 throw Violation("\(peer) passes on \(last.last), uncommitted")
@@ -144,7 +144,7 @@ extension Simulation {
         let node = nodes[index]
         node.isSyncing = false
         guard let log = node.replica?.entries else { return }
-        while let notice = log.writeHere(bytesMax: .max) { report(notice, at: index) }
+        while let notice = log.writeInline(bytesMax: .max) { report(notice, at: index) }
     }
 
     /// The durability notice reaches the node's thread after a short delay.

@@ -7,10 +7,10 @@ import Testing
 
 /// What is wrong with the files is said, with the file and the remedy.
 @Suite struct MaterialTests {
-    private func problem(_ texts: TLSMaterial.Texts, node: String = "node-1", now: Date = Date()) -> (
-        TLSMaterial.Part?, SecurityError?
+    private func problem(_ texts: TLSMaterial.PEMContents, node: String = "node-1", now: Date = Date()) -> (
+        TLSMaterial.FileKind?, SecurityError?
     ) {
-        var part: TLSMaterial.Part?
+        var part: TLSMaterial.FileKind?
         do { return (nil, try TLSMaterial(texts) { part = $0 }.problem(node: node, now: now)) } catch {
             return (part, error)
         }

@@ -15,10 +15,10 @@ final class TestAuthority: Sendable {
     /// - Parameter trusting: more authorities than this one.
     func texts(
         _ node: String, days: Int = 10, now: Date = Date(), trusting others: [TestAuthority] = []
-    ) throws -> TLSMaterial.Texts {
+    ) throws -> TLSMaterial.PEMContents {
         let issued = try authority.issue(node: node, hosts: ["127.0.0.1"], days: days, now: now)
         let trusted = ([self] + others).map { $0.pem }.joined()
-        return TLSMaterial.Texts(ca: trusted, certificate: issued.certificatePEM, privateKey: issued.keyPEM)
+        return TLSMaterial.PEMContents(ca: trusted, certificate: issued.certificatePEM, privateKey: issued.keyPEM)
     }
 
     func security(
@@ -28,7 +28,7 @@ final class TestAuthority: Sendable {
     }
 
     /// A client that trusts this authority and shows the given certificate, or none.
-    func client(as texts: TLSMaterial.Texts? = nil) throws -> TLSContext {
+    func client(as texts: TLSMaterial.PEMContents? = nil) throws -> TLSContext {
         let identity = try texts.map {
             try TLSIdentity(chain: Certificate.all(inPEM: $0.certificate), keyPEM: $0.privateKey)
         }

@@ -2,7 +2,7 @@
 ///
 /// The old site keeps a majority until leadership moves, and the new site gains one soon after, so a link failure
 /// stalls the cluster only briefly. Each step follows from the membership, so any leader can continue the move.
-public enum VoteMove {
+public enum VoterMigration {
     public enum Step: Hashable, Sendable {
         case change(Member)
         /// Transfer leadership to a member of the primary site.
@@ -48,7 +48,7 @@ public enum VoteMove {
 
 extension Membership {
     /// Whether `site` is a standby site, that is, another site is the primary.
-    public func standsBy(_ site: String) -> Bool { primarySite.map { $0 != site } ?? false }
+    public func isStandbySite(_ site: String) -> Bool { primarySite.map { $0 != site } ?? false }
 
     /// This membership with `site` as the primary site. If the site has no current or designated voter, all its hosts
     /// are marked for promotion.

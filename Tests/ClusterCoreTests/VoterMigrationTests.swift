@@ -1,7 +1,7 @@
 import ClusterCore
 import Testing
 
-@Suite struct VoteMoveTests {
+@Suite struct VoterMigrationTests {
     /// The first hosts are in the east and vote, the others follow in the west.
     private func cluster(east: Int, west: Int, witness: Bool) -> Membership {
         var members: [Member] = []
@@ -34,7 +34,7 @@ import Testing
                 #expect(voters(membership, at: home) + third > majority, "a broken line would stop the old site")
             }
             if hasMoved, voters(membership, at: site) + third <= majority { stepsBetween += 1 }
-            switch VoteMove.next(membership, leader: leader, isReady: { _ in true }) {
+            switch VoterMigration.next(membership, leader: leader, isReady: { _ in true }) {
             case .change(let member):
                 let changed = membership.setting(member)
                 #expect(changed.isOneStep(from: membership) && changed != membership)
@@ -69,16 +69,17 @@ import Testing
     @Test func whoeverIsNotReadyGetsItsVoteLater() {
         var membership = cluster(east: 3, west: 3, witness: false).moving(to: "west")
         let leader = NodeNumber(1)
-        #expect(VoteMove.next(membership, leader: leader, isReady: { _ in false }) == nil)
+        #expect(VoterMigration.next(membership, leader: leader, isReady: { _ in false }) == nil)
         guard
-            case .change(let first)? = VoteMove.next(
+            case .change(let first)? = VoterMigration.next(
                 membership, leader: leader, isReady: { $0.number == NodeNumber(5) })
         else { return #expect(Bool(false), "one is ready") }
         #expect(first.id == "west-5" && first.role == .voter)
         membership = membership.setting(first)
         // A single host there must not become the only one that confirms writes.
         var steps = 0
-        while case .change(let member)? = VoteMove.next(membership, leader: first.number, isReady: { _ in false }) {
+        while case .change(let member)? = VoterMigration.next(membership, leader: first.number, isReady: { _ in false })
+        {
             membership = membership.setting(member)
             steps += 1
         }
@@ -87,8 +88,8 @@ import Testing
 
     @Test func withoutASiteNothingMoves() {
         let membership = cluster(east: 3, west: 3, witness: false)
-        #expect(VoteMove.next(membership, leader: NodeNumber(1), isReady: { _ in true }) == nil)
-        #expect(!membership.standsBy("west") && membership.moving(to: "east").standsBy("west"))
+        #expect(VoterMigration.next(membership, leader: NodeNumber(1), isReady: { _ in true }) == nil)
+        #expect(!membership.isStandbySite("west") && membership.moving(to: "east").isStandbySite("west"))
     }
 
     /// A reporting replica at the new site keeps its role.
