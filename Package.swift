@@ -252,8 +252,21 @@ let package = Package(
             name: "ProbesTests", dependencies: ["ClusterCore", "LabSupport", "MariaDBClient", "Probes"],
             swiftSettings: strict),
         .target(
-            name: "ControlPlaneSupport", dependencies: ["ClusterCore", "Platform"], path: "Tests/ControlPlaneSupport",
+            name: "ControlPlaneSupport",
+            dependencies: [
+                "APIModel", "ClusterCore", "Config", "DiskSimulation", "Jobs", "Platform", "Reconciler",
+                "ReplicatedLog", "Replication", "WANLink",
+            ], path: "Tests/ControlPlaneSupport",
             swiftSettings: strict),
+        .testTarget(
+            name: "JobsTests", dependencies: ["ClusterCore", "ControlPlaneSupport", "Jobs", "Platform"],
+            swiftSettings: strict),
+        .testTarget(
+            name: "ReconcilerTests",
+            dependencies: [
+                "APIModel", "ClusterCore", "Config", "ControlPlaneSupport", "Platform", "Reconciler", "ReplicatedLog",
+                "Replication",
+            ], swiftSettings: strict),
         .testTarget(
             name: "PlatformTests", dependencies: ["ClusterCore", "Platform", "ReplicatedLog", "Replication"],
             swiftSettings: strict),

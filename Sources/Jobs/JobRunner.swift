@@ -9,6 +9,7 @@ package final class JobRunner {
     private let clock: any NodeClock
     private let logger: Logger
     private var jobs: [Job] = []
+    private var isShutDown = false
 
     package init(clock: any NodeClock, logger: Logger) {
         self.clock = clock
@@ -18,12 +19,15 @@ package final class JobRunner {
     /// Registers a job. The runner keeps it for good, so call this once per component, not once per run.
     package func makeJob(_ name: String, backoff: Backoff = .fixed(.zero)) -> Job {
         let job = Job(name, backoff: backoff, clock: clock, logger: logger)
-        jobs.append(job)
+        if isShutDown { job.shutDown() } else { jobs.append(job) }
         return job
     }
 
     /// Cancels all jobs. None of them starts again.
-    package func shutDown() { for job in jobs { job.shutDown() } }
+    package func shutDown() {
+        isShutDown = true
+        for job in jobs { job.shutDown() }
+    }
 }
 
 /// The delay before a retry, which doubles with each consecutive failure.

@@ -41,11 +41,13 @@ package final class VirtualClock: NodeClock {
         try Task.checkCancellation()
     }
 
+    package func run(for duration: Duration) async { await run(for: duration) { false } }
+
     /// Advances time until `condition` holds, at most by `limit`. Work on other threads is not waited for.
     ///
     /// - Returns: Whether the condition holds.
     @discardableResult
-    package func run(for limit: Duration, until condition: @NodeLoop () throws -> Bool = { false }) async rethrows
+    package func run(for limit: Duration, until condition: @NodeLoop () throws -> Bool) async rethrows
         -> Bool
     {
         let end = now + limit

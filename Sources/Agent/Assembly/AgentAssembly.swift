@@ -1,7 +1,6 @@
 import API
 import ClusterCore
 import Config
-import Dispatch
 import Foundation
 import Logging
 import MariaDBServer
@@ -98,7 +97,7 @@ struct AgentAssembly {
         let environment = NodeEnvironment(
             configuration: configuration, identity: identity, replica: replica, store: store, transport: network,
             clock: clock, threads: threads, logger: logger)
-        let consensus = Consensus(environment, metadataQueue: DispatchQueue(label: "log-metadata"), failed: failed)
+        let consensus = Consensus(environment, failed: failed)
         let relayServer = try await startServer(of: consensus.relay, identity, tls)
         consensus.relay.server = relayServer
         return try Node(consensus, network: network, relayServer: relayServer, tls: tls)

@@ -17,11 +17,9 @@ extension Node: PeerNetworkDelegate {
     nonisolated func peerNetwork(_ network: PeerNetwork, control payload: ByteBuffer, from peer: NodeNumber) {
         NodeLoop.assumeIsolated {
             switch PeerMessage(payload) {
-            case .raft(let message): consensus.received(control: message, from: peer)
-            case .report(let report): consensus.received(report: report, from: peer)
             case .tokens(let tokens): credentials.apiTokens.received(tokens, from: peer)
-            case .membership(let record): consensus.received(membership: record, from: peer)
             case .rebuild(let options): backend.serverRepair?.requestRebuild(options)
+            case let message?: consensus.received(message, from: peer)
             case nil: logger.warning("ignored an unknown message from a member", metadata: ["peer": "\(peer)"])
             }
         }

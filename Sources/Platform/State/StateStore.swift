@@ -14,7 +14,7 @@ package final class StateStore: Sendable {
     package let path: String
 
     /// Opens or creates `path`, whose directory exists.
-    init(path: String) throws(StateStoreError) {
+    package init(path: String) throws(StateStoreError) {
         self.path = path
         do {
             let connection = try SQLite(path: path)

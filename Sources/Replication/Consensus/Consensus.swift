@@ -36,20 +36,21 @@ package final class Consensus: NodeComponent {
     private var knowStandby: Set<NodeNumber> = []
     private var ticker: ScheduledTimer?
     private var commitPushArmed = false
-    private let runMetadataWrite: @Sendable (@escaping @Sendable () -> Void) -> Void
+    private let writesInline: Bool
+    private let metadataQueue = DispatchQueue(label: "log-metadata")
     /// ``ClusterView/mayConfirm`` as of the last tick.
     private var couldConfirm = false
 
     /// - Parameters:
-    ///   - metadataQueue: Where the term, vote and membership are written. Nil writes them on the node's loop.
+    ///   - writesInline: Writes the log on the node's loop, which makes a test on a simulated disk deterministic.
     ///   - failed: Called once, when the log cannot be written any more.
-    package init(_ environment: NodeEnvironment, metadataQueue: DispatchQueue?, failed: @escaping (String) -> Void) {
+    package init(_ environment: NodeEnvironment, writesInline: Bool = false, failed: @escaping (String) -> Void) {
         self.environment = environment
         replica = environment.cluster.replica
         network = environment.peers.transport
         compressesForLinks = environment.configuration.link.compression == .lz4
         relay = Relay(log: replica.entries, threads: environment.threads, logger: environment.logger)
-        runMetadataWrite = { if let metadataQueue { metadataQueue.async(execute: $0) } else { $0() } }
+        self.writesInline = writesInline
         replica.onFailure = { [logger] error in
             logger.critical(
                 "cannot write the log; this agent stops. Check the disk, then start the agent again",
@@ -110,7 +111,17 @@ package final class Consensus: NodeComponent {
         source?.logSynced()
     }
 
-    package func received(control: ByteBuffer, from peer: NodeNumber) {
+    /// Handles the control messages that concern replication, and ignores the others.
+    package func received(_ message: PeerMessage, from peer: NodeNumber) {
+        switch message {
+        case .raft(let bytes): received(control: bytes, from: peer)
+        case .report(let bytes): received(report: bytes, from: peer)
+        case .membership(let bytes): received(membership: bytes, from: peer)
+        case .tokens, .rebuild: break
+        }
+    }
+
+    private func received(control: ByteBuffer, from peer: NodeNumber) {
         do {
             let message = try RaftMessageCodec.decode(control).message
             if case .standby = message {
@@ -144,14 +155,14 @@ package final class Consensus: NodeComponent {
     }
 
     /// Takes in a membership that a peer has sent ahead of the log, and connects to its members.
-    package func received(membership: ByteBuffer, from peer: NodeNumber) {
+    private func received(membership: ByteBuffer, from peer: NodeNumber) {
         do { if replica.updateMembership(try membership.decodeJSON(MembershipRecord.self)) { applyMembership() } } catch
         {
             logger.warning("cannot read a membership", metadata: ["peer": "\(peer)", "error": "\(error)"])
         }
     }
 
-    package func received(report bytes: ByteBuffer, from peer: NodeNumber) {
+    private func received(report bytes: ByteBuffer, from peer: NodeNumber) {
         do {
             let report = try bytes.decodeJSON(PeerReport.self)
             if report.siteTakeover == nil { knowStandby.remove(peer) } else { knowStandby.insert(peer) }
@@ -182,7 +193,7 @@ package final class Consensus: NodeComponent {
         let first = try replica.propose(entries)
         // The way over the followers' disks is the longer one, so it begins first.
         pumpAll()
-        log.wake()
+        writeEntries()
         return first
     }
 
@@ -209,13 +220,19 @@ package final class Consensus: NodeComponent {
         if let lsn = output.committed { committed(through: lsn) }
         for peer in output.pump { pump(peer) }
         armCommitPush()
-        if output.hasUnwritten { log.wake() }
+        if output.hasUnwritten { writeEntries() }
         writeMetadata()
+    }
+
+    private func writeEntries() {
+        guard writesInline else { return log.wake() }
+        NodeLoop.enqueue { while let notice = self.log.writeInline(bytesMax: .max) { self.durable(notice) } }
     }
 
     private func writeMetadata() {
         guard let write = replica.nextMetadataWrite() else { return }
-        runMetadataWrite {
+        if writesInline { return NodeLoop.enqueue { self.carryOut(self.replica.written(write, write.run())) } }
+        metadataQueue.async {
             let result = write.run()
             NodeLoop.enqueue { self.carryOut(self.replica.written(write, result)) }
         }
