@@ -1,10 +1,10 @@
 import ClusterCore
 
-/// The body of `POST /cluster/members/{id}/rebuild`; all of it may be missing.
+/// The optional body of `POST /cluster/members/{id}/rebuild`.
 public struct RebuildRequest: Sendable, Hashable, Codable {
-    /// The `node.id` of the member to copy; the agent chooses one when it is missing.
+    /// The `node.id` of the donor. If omitted, the agent chooses one.
     public var from: String?
-    /// At most so many megabytes a second on the line.
+    /// The bandwidth limit for the copy, in megabytes per second on the wire.
     public var rateMB: Double?
 
     enum CodingKeys: String, CodingKey {
@@ -18,7 +18,7 @@ public struct RebuildRequest: Sendable, Hashable, Codable {
     }
 }
 
-/// The body of `POST /cluster/pause`.
+/// The body of `POST /cluster/members/{id}/role`.
 public struct RoleChangeRequest: Sendable, Hashable, Codable {
     public var role: Role
 
@@ -26,7 +26,7 @@ public struct RoleChangeRequest: Sendable, Hashable, Codable {
 }
 
 public struct CertificateRenewalRequest: Sendable, Hashable, Codable {
-    /// The key is replaced, too, and the members refuse all older certificates of this node.
+    /// If true, the private key is replaced too, and the members reject all older certificates of this node.
     public var stolen: Bool?
 
     public init(stolen: Bool? = nil) { self.stolen = stolen }
@@ -41,14 +41,14 @@ public struct RenewedCertificate: Sendable, Hashable, Codable {
 }
 
 public struct PauseRequest: Sendable, Hashable, Codable {
-    /// 0 ends a pause.
+    /// How long to suspend automatic repairs; 0 resumes them.
     public var seconds: Int
 
     public init(seconds: Int) { self.seconds = seconds }
 }
 
 public struct PauseResult: Sendable, Hashable, Codable {
-    /// RFC 3339, UTC; nil when there is no pause.
+    /// When automatic repairs resume (RFC 3339, UTC); nil if they are not paused.
     @OrNull public var pausedUntil: String?
 
     enum CodingKeys: String, CodingKey { case pausedUntil = "paused_until" }
@@ -56,9 +56,10 @@ public struct PauseResult: Sendable, Hashable, Codable {
     public init(pausedUntil: String?) { self.pausedUntil = pausedUntil }
 }
 
-/// The body of `POST /bridge/retry`; all of it may be missing.
+/// The optional body of `POST /bridge/retry`.
 public struct BridgeRetryRequest: Sendable, Hashable, Codable {
-    /// What this cluster has and the log has not is dealt with: it stays where it is and is never shipped.
+    /// Accepts this Galera cluster's transactions that are missing from the log: they stay there and are never
+    /// replicated.
     public var acceptOrphans: Bool?
 
     enum CodingKeys: String, CodingKey {
@@ -69,7 +70,7 @@ public struct BridgeRetryRequest: Sendable, Hashable, Codable {
 }
 
 public struct BridgeRetry: Sendable, Hashable, Codable {
-    /// The site's state before.
+    /// The bridge site's state before the retry.
     public var before: String
 
     public init(before: String) { self.before = before }
@@ -78,14 +79,14 @@ public struct BridgeRetry: Sendable, Hashable, Codable {
 /// The body of `POST /cluster/members`.
 public struct MemberAddition: Sendable, Hashable, Codable {
     public var id: String
-    /// `host:port` of its peer listener.
+    /// The `host:port` of the new member's peer listener.
     public var address: String
-    /// `host:port` of its HTTP API.
+    /// The `host:port` of the new member's HTTP API.
     public var api: String?
-    /// `voter` when missing; it learns first and votes once it has caught up.
+    /// Defaults to `voter`. A new voter starts as a learner and votes once it has caught up.
     public var role: Role?
     public var site: String?
-    /// The lowest free one when missing.
+    /// The new member's node number. Defaults to the lowest free one.
     public var number: NodeNumber?
 
     public init(
@@ -102,9 +103,9 @@ public struct MemberAddition: Sendable, Hashable, Codable {
 }
 
 public struct MembershipChange: Sendable, Hashable, Codable {
-    /// The member as it now is, or was.
+    /// The member after the change, or before it if it was removed.
     public var member: Member
-    /// Where the change stands in the log.
+    /// The LSN of the membership change in the replicated log.
     public var lsn: LSN
 
     public init(member: Member, lsn: LSN) {
@@ -113,15 +114,15 @@ public struct MembershipChange: Sendable, Hashable, Codable {
     }
 }
 
-/// The body of `POST /cluster/switchover`; all of it may be missing.
+/// The optional body of `POST /cluster/switchover`.
 public struct SwitchoverRequest: Sendable, Hashable, Codable {
     /// The `node.id` of the next leader.
     public var to: String?
-    /// Instead: the site that is to be primary from now on. All its hosts vote, and those elsewhere stand by.
+    /// The site to make primary, as an alternative to `to`. Its hosts become voters, and the other sites stand by.
     public var site: String?
-    /// Even if transactions may be lost: only a bridge without a majority asks for it.
+    /// Switches over even if transactions may be lost. Only a bridge without a quorum needs this.
     public var force: Bool?
-    /// Only say whether it could be done.
+    /// Only checks whether the switchover is possible.
     public var dryRun: Bool?
 
     enum CodingKeys: String, CodingKey {
@@ -140,9 +141,9 @@ public struct SwitchoverRequest: Sendable, Hashable, Codable {
 public struct SwitchoverResult: Sendable, Hashable, Codable {
     public var leaderID: String
     public var term: Term
-    /// How long no leader took writes.
+    /// How long writes were unavailable during the switchover.
     @OrNull public var pauseMS: UInt64?
-    /// Of a trial: which writes would be lost; missing when none would.
+    /// In a dry run, describes the writes that would be lost; omitted if there are none.
     public var risk: String?
 
     enum CodingKeys: String, CodingKey {
@@ -160,17 +161,17 @@ public struct SwitchoverResult: Sendable, Hashable, Codable {
 }
 
 public enum AdministrationError: Error, Sendable, Hashable {
-    /// Ask the leader; nil when there is none, or its API is not known.
+    /// The request must be forwarded to the leader. The target is nil if there is no leader or its API is unknown.
     case notLeader(ForwardTarget?)
-    /// The request makes no sense: 400.
+    /// The request is invalid (HTTP 400).
     case invalid(reason: String)
-    /// No such member: 404.
+    /// The named member or resource does not exist (HTTP 404).
     case notFound(reason: String)
-    /// It could not be finished, or must not be done, as things stand: 409.
+    /// The operation is unsafe or could not finish in the cluster's current state (HTTP 409).
     case refused(reason: String)
-    /// Later perhaps: 503.
+    /// The operation is temporarily impossible and may be retried (HTTP 503).
     case unavailable(reason: String, retryAfterSeconds: Int)
-    /// Begun and not finished in time; the outcome is unknown: 504.
+    /// The operation started but did not finish in time, so its outcome is unknown (HTTP 504).
     case timedOut(reason: String)
 
     public var reason: String {
@@ -183,13 +184,13 @@ public enum AdministrationError: Error, Sendable, Hashable {
     }
 }
 
-/// The leader's API.
+/// The address and credentials for forwarding a request to the leader's API.
 public struct ForwardTarget: Sendable, Hashable {
-    /// `http://host:port`, without a slash at the end.
+    /// The leader's API as `http://host:port`, without a trailing slash.
     public var baseURL: String
-    /// What the members share, by which the leader knows a member's request.
+    /// The shared cluster secret, which authenticates a forwarded request to the leader.
     public var secret: String
-    /// The leader's number.
+    /// The leader's node number.
     public var member: UInt16?
 
     public init(baseURL: String, secret: String, member: UInt16? = nil) {
@@ -199,7 +200,7 @@ public struct ForwardTarget: Sendable, Hashable {
     }
 }
 
-/// Never shows the secret.
+/// Keeps the cluster secret out of logs and debug output.
 extension ForwardTarget: CustomStringConvertible, CustomReflectable {
     public var description: String { baseURL }
     public var customMirror: Mirror { Mirror(self, children: ["baseURL": baseURL]) }

@@ -1,27 +1,27 @@
 import ClusterCore
 
-/// What a member that makes backups says of them.
+/// The state of the backups, as reported by the member that takes them.
 public struct BackupStatus: Sendable, Hashable, Codable {
-    /// Whose turn it is to make them.
+    /// The member that is currently responsible for backups.
     public var member: String
-    /// The newest whole copy of the data, `20261217-140500` in UTC.
+    /// The name of the newest full backup: its UTC time, such as `20261217-140500`.
     @OrNull public var lastCopy: String?
-    /// The log is stored through this entry.
+    /// The last LSN of the replicated log that has been archived.
     @OrNull public var loggedThrough: LSN?
-    /// RFC 3339, UTC; everything that was committed by then is stored.
+    /// The time up to which all commits have been archived (RFC 3339, UTC).
     @OrNull public var loggedAt: String?
-    /// RFC 3339, UTC: every moment since then can be restored, until the next one.
+    /// The start of the point-in-time recovery window, which ends at `restorableUntil` (RFC 3339, UTC).
     @OrNull public var restorableSince: String?
     @OrNull public var restorableUntil: String?
-    /// RFC 3339, UTC: when a backup was last restored for a trial, and was good.
+    /// The time of the last successful test restore (RFC 3339, UTC).
     @OrNull public var provenAt: String?
-    /// Why the last trial failed.
+    /// Why the last test restore failed.
     @OrNull public var proofFailure: String?
-    /// Megabytes of the copy that is being made.
+    /// The megabytes copied so far by the full backup in progress.
     @OrNull public var copyingMB: UInt64?
-    /// Why that copy stands still. It goes on by itself.
+    /// Why the full backup in progress is stalled. It resumes automatically.
     @OrNull public var waiting: String?
-    /// Why the last attempt failed.
+    /// Why the last backup attempt failed.
     @OrNull public var failure: String?
 
     /// The id of the key that encrypts new backups.

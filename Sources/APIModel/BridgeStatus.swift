@@ -1,10 +1,10 @@
 import ClusterCore
 
-/// A bridge between Galera clusters, in `GET /status`.
+/// The status of a bridge between Galera clusters, in `GET /status`.
 public struct BridgeStatus: Sendable, Hashable, Codable {
-    /// This node's first.
+    /// The bridge's sites, this node's own first.
     public var sites: [BridgeSiteStatus]
-    /// To the other members.
+    /// This node's links to the other members.
     public var links: [BridgeLinkStatus]
 
     public init(sites: [BridgeSiteStatus], links: [BridgeLinkStatus]) {
@@ -13,24 +13,25 @@ public struct BridgeStatus: Sendable, Hashable, Codable {
     }
 }
 
-/// One Galera cluster and the agent beside it.
+/// The status of a bridge site: one Galera cluster and its agent.
 public struct BridgeSiteStatus: Sendable, Hashable, Codable {
     /// The member's `node.id`.
     public var member: String
     public var site: String
-    /// `primary`: captured from; `replica`: fed; other words as in a quorum cluster.
+    /// `primary` if the site's writes are captured, `replica` if it applies the log, or another state as in a quorum
+    /// cluster.
     public var state: String
-    /// What stands in the way.
+    /// The problem that keeps the site from replicating, if any.
     @OrNull public var trouble: String?
-    /// `wsrep_gtid_domain_id` and `wsrep_cluster_state_uuid`
+    /// The Galera cluster's `wsrep_gtid_domain_id`. `clusterID` is its `wsrep_cluster_state_uuid`.
     @OrNull public var domain: UInt32?
     @OrNull public var clusterID: String?
     public var nodes: [GaleraNodeStatus]
     @OrNull public var channel: BridgeChannelStatus?
     @OrNull public var capture: BridgeCaptureStatus?
-    /// Why the bridge uses the node that is `in_use`; missing while there is none.
+    /// Why the bridge chose the Galera node marked `in_use`; omitted while it uses none.
     public var choice: String?
-    /// Whether applications can write there now; missing from an earlier release.
+    /// Whether applications can currently write at the site. Earlier releases omit this.
     public var writable: Bool?
 
     enum CodingKeys: String, CodingKey {
@@ -58,16 +59,17 @@ public struct BridgeSiteStatus: Sendable, Hashable, Codable {
 }
 
 public struct GaleraNodeStatus: Sendable, Hashable, Codable {
-    /// `host:port`
+    /// The Galera node's `host:port`.
     public var endpoint: String
-    /// `wsrep_node_name`
+    /// The Galera node's `wsrep_node_name`.
     public var name: String
-    /// healthy, degraded, donor, joining, desynced, non-primary, rejecting, unreachable, mismatched
+    /// The node's health: healthy, degraded, donor, joining, desynced, non-primary, rejecting, unreachable or
+    /// mismatched.
     public var verdict: String
     @OrNull public var reason: String?
-    /// Whether the bridge captures from it, or its channel is there.
+    /// Whether the bridge reads this Galera node's binlog, or runs its replication channel on it.
     public var inUse: Bool
-    /// As the node says it last: Synced, Donor/Desynced, …
+    /// The wsrep state that the node last reported, such as Synced or Donor/Desynced.
     public var wsrepState: String
     public var readOnly: Bool
     public var receiveQueue: Int
@@ -106,7 +108,7 @@ public struct GaleraNodeStatus: Sendable, Hashable, Codable {
 public struct BridgeChannelStatus: Sendable, Hashable, Codable {
     public var endpoint: String
     public var running: Bool
-    /// Seconds, as the server says it.
+    /// The replication channel's `Seconds_Behind_Master`.
     @OrNull public var secondsBehind: UInt64?
     @OrNull public var error: String?
 
@@ -125,13 +127,13 @@ public struct BridgeChannelStatus: Sendable, Hashable, Codable {
 
 public struct BridgeCaptureStatus: Sendable, Hashable, Codable {
     @OrNull public var endpoint: String?
-    /// The log is full, or its disk slow: the source's binlogs are the buffer.
+    /// Whether capture is paused because the log is full or its disk is slow. The source's binlogs buffer the backlog.
     public var paused: Bool
     public var gtid: String
-    /// Since the agent started.
+    /// The transactions captured since the agent started.
     public var transactions: UInt64
     public var bytes: UInt64
-    /// Transactions that only one node of the cluster has; not shipped.
+    /// The number of errant transactions, which exist on only one Galera node and are not replicated.
     public var errant: UInt64
 
     public init(
@@ -146,14 +148,14 @@ public struct BridgeCaptureStatus: Sendable, Hashable, Codable {
     }
 }
 
-/// The way to one member, as this node sees it.
+/// The status of this node's link to another member of the bridge.
 public struct BridgeLinkStatus: Sendable, Hashable, Codable {
     public var member: String
     public var connected: Bool
     @OrNull public var roundTripMS: Double?
-    /// Committed entries that the member has not on its disk; nil when this node does not lead.
+    /// The number of committed entries not yet on the member's disk; nil unless this node is the leader.
     @OrNull public var behind: UInt64?
-    /// Bytes of the log's backlog for it, roughly; nil when unknown.
+    /// Milliseconds since the last message from the member; nil if unknown.
     @OrNull public var lastContactMS: UInt64?
 
     enum CodingKeys: String, CodingKey {

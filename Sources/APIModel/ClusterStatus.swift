@@ -1,17 +1,17 @@
 import ClusterCore
 
-/// The answer of `GET /cluster`; `GET /cluster/nodes` is ``members`` alone.
+/// The response of `GET /cluster`. `GET /cluster/nodes` returns only ``members``.
 public struct ClusterStatus: Sendable, Hashable, Codable {
     /// The leader's `node.id`.
     @OrNull public var leaderID: String?
     public var term: Term
     public var members: [MemberStatus]
-    /// Whether the members connect Galera clusters, which take writes by themselves; missing otherwise.
+    /// True if the members bridge Galera clusters, which commit without waiting for the log; otherwise omitted.
     public var bridge: Bool?
-    /// On a bridge, the member whose site is the primary. It is the leader, except that another member may stand in while its
-    /// agent restarts, or wait for its lease to expire.
+    /// On a bridge, the member at the primary site. It is normally the leader, but another member may lead while the
+    /// primary's agent restarts, or while waiting for its lease to expire.
     public var primaryID: String?
-    /// The witness that lets a site take over by itself; missing if a person decides.
+    /// The witness that enables automatic site failover; omitted if site failover is manual.
     public var arbiter: String?
 
     enum CodingKeys: String, CodingKey {
@@ -41,11 +41,11 @@ public enum MemberState: String, Sendable, Hashable, Codable, CaseIterable {
     case offline
     case needsProvision = "needs_provision"
     case diverged
-    /// Its database is being replaced by a copy of another member's.
+    /// The member's database is being replaced with a copy of another member's.
     case rebuilding
-    /// Its database has stopped applying the log.
+    /// The member's database has stopped applying the log.
     case stalled
-    /// Its agent is putting something right that somebody has changed.
+    /// The member's agent is reverting an outside change to its database.
     case repairing
 }
 
@@ -56,25 +56,25 @@ public struct MemberStatus: Sendable, Hashable, Codable {
     public var site: String
     /// `host:port` of the peer listener.
     public var address: String
-    /// `host:port` of the HTTP API; empty when it is switched off.
+    /// The `host:port` of the member's HTTP API; empty if the API is disabled.
     public var api: String
     public var state: MemberState
-    /// What the leader knows to be durable there; nil when this node does not know.
+    /// The highest LSN that the leader knows to be durable on the member; nil if this node does not know it.
     @OrNull public var matchLSN: LSN?
     @OrNull public var appliedLSN: LSN?
-    /// Milliseconds since this node heard of it; nil when never.
+    /// Milliseconds since the last message from the member; nil if there never was one.
     @OrNull public var lastContactMS: UInt64?
-    /// Why its database is not active, or why it accepts no data; missing while all is well.
+    /// Why the member's database is not active or accepts no data; omitted while it is healthy.
     public var condition: MemberCondition?
-    /// Of a bridge's member: whether applications can write at its site now.
+    /// On a bridge, whether applications can currently write at the member's site.
     public var writable: Bool?
-    /// Of a member at a site that stands by: how far it is behind.
+    /// The replication lag of a member at a standby site.
     public var lagSeconds: Double?
-    /// Missing while its database is not being replaced by a copy.
+    /// The progress of the member's rebuild; omitted if none is in progress.
     public var rebuild: RebuildRecord?
-    /// When its database was last replaced by a copy; missing if that was before its agent started.
+    /// When the member's database was last rebuilt from a copy; omitted if that was before its agent started.
     public var copiedAt: String?
-    /// Missing from an earlier release, and from a member that was not heard of.
+    /// The member's software versions; omitted if it runs an earlier release or has not reported yet.
     public var software: MemberSoftware?
 
     enum CodingKeys: String, CodingKey {
@@ -111,13 +111,13 @@ public struct MemberStatus: Sendable, Hashable, Codable {
     }
 }
 
-/// Which releases a member runs. `wolfscale upgrade` decides by them.
+/// The agent and MariaDB versions on a member, from which `wolfscale upgrade` plans its steps.
 public struct MemberSoftware: Sendable, Hashable, Codable {
     /// The agent's version.
     public var agent: String
-    /// How the agent has its database, as in `/status`: `managed`, `attached`, `galera` or `none`.
+    /// How the agent controls its database, as in `/status`: `managed`, `attached`, `galera` or `none`.
     public var mode: String
-    /// The version of the MariaDB server that runs; missing while none answers.
+    /// The version of the running MariaDB server; omitted while it is unreachable.
     public var mariadb: String?
     /// The version of the `mariadbd` on the member's disk, which the next start of a managed server runs.
     public var installed: String?

@@ -1,15 +1,15 @@
 import ClusterCore
 
 extension ClusterStatus {
-    /// The answers that people look for. First: is the cluster healthy, and how many more hosts may fail? Then: how many
-    /// members work?
+    /// A summary for operators: whether the cluster is healthy, how many more hosts may fail, and how many members
+    /// work.
     public var summary: String {
         let working = members.count { $0.isHealthy }
         return (bridge == true ? bridgeAnswer(working) : clusterAnswer(working))
             + " \(working) of \(members.count) members work."
     }
 
-    /// Which site takes the writes and which could take over; nil if all hosts are at one place, or vote at several.
+    /// Describes which site is primary and which could take over; nil if there is one site, or voters at several.
     public var sites: String? {
         guard bridge != true, let leader = members.first(where: { $0.id == leaderID }), !leader.site.isEmpty else {
             return nil
@@ -38,14 +38,14 @@ extension ClusterStatus {
             }.joined()
     }
 
-    /// Healthy is a bridge when applications can write at the primary site, and the other site follows.
+    /// Summarizes a bridge, which is healthy if the primary site is writable and the standby site replicates.
     private func bridgeAnswer(_ working: Int) -> String {
         guard let leaderID, let primary = members.first(where: { $0.id == primaryID ?? leaderID }) else {
             return "No leader: nothing crosses the bridge."
         }
         let source = primary.siteName
         if primary.state == .offline { return "No contact with \(source), the primary site: nothing new arrives." }
-        // Its agent reports the site as writable only while it leads, although the nodes may be.
+        // The primary site's agent reports it as writable only while it is the leader, even if its Galera nodes are.
         if primary.id != leaderID { return "No leader at \(source), the primary site: nothing crosses the bridge." }
         if primary.writable == false { return "No writes: applications cannot write at \(source), the primary site." }
         if !primary.isHealthy {
@@ -78,7 +78,7 @@ extension ClusterStatus {
         }
         let hosts = spare == 1 ? "host" : "hosts"
         if working == members.count {
-            // One or two voters.
+            // A healthy cluster that can lose no host has only one or two voters.
             guard spare > 0 else { return "Healthy, without automatic failover." }
             return "Healthy: the cluster can lose \(spare) \(hosts)."
         }
@@ -92,7 +92,8 @@ extension ClusterStatus {
 
     private var spareHosts: Int {
         let voters = members.filter(\.role.votes)
-        // Writes need a majority of the logs, and one good database. A member without the latter still has the former.
+        // Writes need a majority of logs and one healthy database. A member with a broken database still stores the
+        // log.
         let spareLogs = voters.count { $0.keepsLog } - (voters.count / 2 + 1)
         let spareDatabases = voters.count { $0.role.hasDatabase && $0.isHealthy } - 1
         return min(spareLogs, spareDatabases)
@@ -102,10 +103,10 @@ extension ClusterStatus {
 extension MemberStatus {
     fileprivate var siteName: String { site.isEmpty ? id : site.hasPrefix("site") ? site : "site \(site)" }
 
-    /// Lagging is slow, not ill. One whose disk is full serves reads, and takes nothing in.
+    /// A lagging member counts as healthy. One with a full disk does not: it serves reads but accepts no data.
     var isHealthy: Bool { (state == .active || state == .lagging) && (condition == nil || condition?.full == true) }
 
-    /// Whether it confirms writes, whatever its database does.
+    /// Whether the member acknowledges log entries for the quorum, regardless of its database's state.
     var keepsLog: Bool {
         switch state {
         case .active, .lagging: isHealthy

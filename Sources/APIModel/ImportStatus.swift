@@ -5,16 +5,16 @@ public struct ImportRequest: Sendable, Hashable, Codable {
     }
 
     public var action: Action
-    /// `start`: `host:port` of the running server.
+    /// For `start`: the `host:port` of the server to import from.
     public var from: String?
     public var user: String?
     public var password: String?
     public var usesTLS: Bool?
-    /// All of them, and the accounts, when missing.
+    /// The databases to import. If omitted, all databases and the accounts are imported.
     public var databases: [String]?
-    /// `finish`: the rows need not be compared first.
+    /// For `finish`: skips the final row comparison between the source and the cluster.
     public var skipComparison: Bool?
-    /// `abort`: what was copied stays in the cluster.
+    /// For `abort`: keeps the data that was already imported.
     public var keepData: Bool?
 
     enum CodingKeys: String, CodingKey {
@@ -39,31 +39,31 @@ public struct ImportRequest: Sendable, Hashable, Codable {
     }
 }
 
-/// How far an import from a running server is.
+/// The progress of an import from a running server.
 public struct ImportStatus: Sendable, Hashable, Codable {
     public enum Phase: String, Sendable, Hashable, Codable {
         case none, copying, following, finished
     }
 
     public var phase: Phase
-    /// `host:port` of the source.
+    /// The `host:port` of the server being imported.
     public var from: String?
-    /// What is being done, in words.
+    /// A human-readable description of the import's current step.
     public var step: String?
     public var copiedMB: UInt64?
     public var totalMB: UInt64?
-    /// Transactions of the source that were taken over since this leader began.
+    /// The number of source transactions replicated since this leader took office.
     public var transactions: Int?
-    /// Everything of the source through here is in the cluster.
+    /// The source's position up to which everything has been imported.
     public var position: String?
     public var sourcePosition: String?
-    /// How long the cluster has been behind the source; missing while it is not.
+    /// How long the cluster has been behind the source; omitted while it is caught up.
     public var behindSeconds: Double?
-    /// Somebody has asked to finish, and that is under way.
+    /// Whether the cutover requested by `finish` is in progress.
     public var isFinishing: Bool?
-    /// What stands in the way. The import is tried again all the time.
+    /// The error that blocks the import, which is retried continuously.
     public var failure: String?
-    /// What was left out.
+    /// Notes on what the import skipped.
     public var notes: [String]
 
     enum CodingKeys: String, CodingKey {

@@ -1,15 +1,15 @@
-/// How this node feeds one other member: an entry of `links` in `GET /status`.
+/// The status of this node's replication link to another member: an entry of `links` in `GET /status`.
 public struct LinkRecord: Sendable, Hashable, Codable {
     public enum State: String, Sendable, Hashable, Codable, CaseIterable {
-        /// Connected; whatever there is to send goes out.
+        /// The link is connected and can send.
         case up
-        /// No connection: dialled again and again.
+        /// The link is disconnected, and reconnection is being attempted.
         case down
-        /// The member's credit is used up: its disk is slower than the line.
+        /// The flow control credit is exhausted, because the member's disk is slower than the link.
         case waiting
-        /// The member takes nothing for now, and says why in `obstacle`.
+        /// The member temporarily accepts no entries, for the reason given in `obstacle`.
         case paused
-        /// The log no longer reaches back to the member's position.
+        /// The log entries that the member needs next have been purged.
         case needsProvision = "needs_provision"
     }
 
@@ -17,26 +17,26 @@ public struct LinkRecord: Sendable, Hashable, Codable {
     public var peer: String
     public var state: State
     @OrNull public var rttMS: Double?
-    /// `zstd`, or `none` when batches go out as they lie in the log.
+    /// The link's compression: `zstd`, or `none` if batches are sent as they are stored in the log.
     public var compression: String
-    /// Of zstd.
+    /// The zstd compression level.
     @OrNull public var level: Int?
-    /// In effect on the bulk connections, as the kernel names it.
+    /// The kernel's name of the TCP congestion control algorithm on the bulk connections.
     @OrNull public var congestion: String?
-    /// Why the configured one could not be had.
+    /// Why the configured TCP congestion control algorithm could not be set.
     @OrNull public var congestionRefused: String?
     public var streams: Int
-    /// Sent since this node knows the member, before and after the link's compression.
+    /// The total bytes sent to the member, before (`bytesRaw`) and after (`bytesWire`) the link's compression.
     public var bytesRaw: UInt64
     public var bytesWire: UInt64
-    /// Of the log, stored bytes that had been sent before.
+    /// The log bytes that were sent to the member more than once, counted at their stored size.
     public var bytesResent: UInt64
-    /// What the member lets this node send before it has digested more.
+    /// The flow control credit: the bytes that this node may send before the member grants more.
     public var creditBytes: UInt64
     public var queuedBytes: UInt64
     @OrNull public var obstacle: String?
     @OrNull public var lastFailure: String?
-    /// Only while the member is far behind.
+    /// The member's catch-up progress; nil unless it is far behind.
     @OrNull public var catchUp: CatchUp?
 
     enum CodingKeys: String, CodingKey {
@@ -77,15 +77,14 @@ public struct LinkRecord: Sendable, Hashable, Codable {
     }
 }
 
-/// How far a member that was left behind still has to go until its disk has the log. Bytes are those of the log, as they
-/// lie on the leader's disk.
+/// The progress of a lagging member in receiving the log. Bytes are counted as stored on the leader's disk.
 public struct CatchUp: Sendable, Hashable, Codable {
     public var entriesLeft: UInt64
     public var bytesLeft: UInt64
     public var bytesPerSecond: UInt64
-    /// Nil while it is not getting nearer.
+    /// The estimated time until the member has caught up; nil while the backlog is not shrinking.
     @OrNull public var etaSeconds: Double?
-    /// What was left when it began.
+    /// The size of the backlog when the catch-up began.
     public var bytesAtBegin: UInt64
 
     enum CodingKeys: String, CodingKey {
@@ -106,7 +105,7 @@ public struct CatchUp: Sendable, Hashable, Codable {
         self.bytesAtBegin = bytesAtBegin
     }
 
-    /// 0 to 1.
+    /// The completed fraction of the catch-up, from 0 to 1.
     public var fractionDone: Double {
         bytesAtBegin == 0 ? 1 : 1 - min(1, Double(bytesLeft) / Double(bytesAtBegin))
     }

@@ -1,16 +1,16 @@
 /// Why a member's database is not active, and what is being done about it.
 public struct MemberCondition: Sendable, Hashable, Codable {
-    /// RFC 3339, UTC.
+    /// When the condition began (RFC 3339, UTC).
     public var since: String
-    /// What is wrong, in one sentence.
+    /// What is wrong with the member, in one sentence.
     public var reason: String
-    /// What the agent is doing.
+    /// What the agent is doing to fix the problem.
     @OrNull public var action: String?
-    /// What a person can do.
+    /// What an operator can do to fix the problem.
     @OrNull public var advice: String?
-    /// The database works, and has no room for more clients; missing otherwise.
+    /// True if the database works but has reached its connection limit; otherwise omitted.
     public var full: Bool?
-    /// The disk of its log hangs or fails, so it confirms no writes; missing otherwise.
+    /// True if the member's log disk hangs or fails, so that it acknowledges no writes; otherwise omitted.
     public var logStalled: Bool?
 
     enum CodingKeys: String, CodingKey {
@@ -18,7 +18,7 @@ public struct MemberCondition: Sendable, Hashable, Codable {
         case logStalled = "log_stalled"
     }
 
-    /// The reason of an ordinary start begins with this.
+    /// The prefix of `reason` during a normal database start.
     public static let starting = "the database is starting"
 
     public init(
@@ -32,24 +32,24 @@ public struct MemberCondition: Sendable, Hashable, Codable {
         self.advice = advice
     }
 
-    /// All of it in one line.
+    /// The reason, the agent's action and the advice, joined into one line.
     public var sentence: String {
         let parts = [reason, action.map { "the agent is \($0)" }, advice.map { "you can \($0)" }]
         return parts.compactMap { $0 }.joined(separator: "; ")
     }
 }
 
-/// How far the copy has come that replaces a member's database.
+/// The progress of a rebuild, which replaces a member's database with a copy of another member's.
 public struct RebuildRecord: Sendable, Hashable, Codable {
-    /// `asking`, `copying`, `preparing`, `failed`
+    /// The rebuild's phase: `asking`, `copying`, `preparing` or `failed`.
     public var phase: String
-    /// The `node.id` of the member that is copied.
+    /// The `node.id` of the member whose database is copied.
     public var donor: String
     public var bytesCopied: UInt64
     public var bytesTotal: UInt64
     public var bytesPerSecond: UInt64
     @OrNull public var secondsLeft: Double?
-    /// Why the last attempt failed; missing otherwise.
+    /// Why the last rebuild attempt failed; omitted if it did not.
     public var failure: String?
 
     enum CodingKeys: String, CodingKey {

@@ -1,12 +1,12 @@
-/// What one member counts of the data that flows. The members tell each other, so each can show all of it.
+/// One member's commit and link counters. Members exchange them, so that each can show the whole cluster's traffic.
 public struct MemberTraffic: Sendable, Hashable, Codable {
-    /// The way from this member to another one.
+    /// The counters of the link from this member to another.
     public struct Link: Sendable, Hashable, Codable {
         /// The other member's `node.id`.
         public var to: String
         public var isUp: Bool
         public var roundTripMS: Double?
-        /// On the line, since the agent started.
+        /// The bytes sent on the wire since the agent started.
         public var bytesSent: UInt64
 
         enum CodingKeys: String, CodingKey {
@@ -24,11 +24,11 @@ public struct MemberTraffic: Sendable, Hashable, Codable {
         }
     }
 
-    /// Transactions that entered the log here, since the agent started. A follower has none.
+    /// The transactions that this member appended to the log as leader since its agent started.
     public var commits: UInt64
-    /// How long they waited for a majority, all together. In a bridge, they do not wait.
+    /// The total time that commits waited for the quorum. On a bridge, commits do not wait.
     public var commitSeconds: Double
-    /// The age of the oldest transaction that its database has not applied; nil when unknown.
+    /// The age of the oldest transaction that the member's database has not applied; nil if unknown.
     public var lagSeconds: Double?
     public var links: [Link]
 

@@ -1,28 +1,29 @@
 import ClusterCore
 
-/// The answer of `GET /cluster/route`: what a proxy without a database of its own must know of this node, from this node itself.
+/// The response of `GET /cluster/route`: a node's own report of what a standalone proxy needs to route clients to it.
 public struct NodeRoute: Sendable, Hashable, Codable {
     public var clusterID: String
     public var number: NodeNumber
     /// The node's name; nil from an older release.
     @OrNull public var node: String?
     public var term: Term
-    /// The state of the database role: `primary` takes writes, `replica` follows.
+    /// The database's role state: a `primary` accepts writes, and a `replica` applies the log.
     public var database: String
-    /// `host:port` of the database for others; nil for a witness.
+    /// The database's advertised `host:port`; nil for a witness.
     @OrNull public var address: String?
-    /// How old the oldest transaction is that the database has not applied; nil when that is not known.
+    /// The age of the oldest transaction that the database has not applied; nil if unknown.
     @OrNull public var lagSeconds: Double?
-    /// Of a primary: for so long, from when the request was sent, no other node can have become leader.
+    /// A primary's remaining lease, counted from when the request was sent. No other node can become leader during it.
     public var leaseMS: UInt64
-    /// Why nothing can be written, for people; empty when it can.
+    /// A human-readable reason why writes are impossible; empty if they are possible.
     public var reason: String
     /// `host:port` of the HTTP APIs of all members that have one.
     public var members: [String]
 
-    /// Of a replica: false while its answers could differ from the leader's, or wait behind its applier. Nil from an older release.
+    /// False while a replica's results could differ from the leader's, or its reads could block behind its applier. Nil
+    /// from an older release.
     @OrNull public var takesReads: Bool?
-    /// The id of the drain that a primary announces before a planned move.
+    /// The ID of the drain that a primary asks proxies to perform before a planned switchover.
     public var drain: UInt32?
 
     enum CodingKeys: String, CodingKey {

@@ -1,14 +1,14 @@
 extension NodeStatus {
-    /// How the members talk with each other.
+    /// The TLS status of the links between members.
     public struct TLS: Sendable, Hashable, Codable {
         public var enabled: Bool
         /// The name in this node's certificate.
         @OrNull public var certificate: String?
-        /// RFC 3339, UTC.
+        /// When this node's certificate expires (RFC 3339, UTC).
         @OrNull public var notAfter: String?
-        /// Whole days; negative when it has ended.
+        /// Whole days until this node's certificate expires; negative once it has.
         @OrNull public var daysLeft: Int?
-        /// When the last authority that this node trusts ends.
+        /// When the last CA certificate that this node trusts expires.
         @OrNull public var caNotAfter: String?
 
         enum CodingKeys: String, CodingKey {

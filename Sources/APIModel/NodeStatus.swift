@@ -1,6 +1,6 @@
 import ClusterCore
 
-/// The answer of `GET /status`.
+/// The response of `GET /status`.
 public struct NodeStatus: Sendable, Hashable, Codable {
     public var node: Node
     public var cluster: Cluster
@@ -8,25 +8,25 @@ public struct NodeStatus: Sendable, Hashable, Codable {
     public var log: Log
     public var database: Database
     public var lag: Lag
-    /// Of the agent.
+    /// The agent's version.
     public var version: String
-    /// What someone should look at, one sentence each.
+    /// Problems that need an operator's attention, one sentence each.
     public var warnings: [String]
-    /// The last few, the newest first.
+    /// The most recent cluster events, newest first.
     public var events: [EventRecord]
-    /// Transactions that this node's database had and the committed log has not.
+    /// Transactions found in this node's database but missing from the committed log.
     public var orphans: [OrphanRecord]
-    /// The lines to the other members.
+    /// The replication links to the other members.
     public var links: [LinkRecord]
-    /// Only while this node is far behind the leader's log.
+    /// This node's catch-up progress; nil unless it is far behind the leader's log.
     @OrNull public var catchUp: CatchUp?
-    /// Nil from an agent that does not say.
+    /// The TLS status of the peer links; nil from an agent that does not report it.
     @OrNull public var tls: TLS?
-    /// Only of a bridge between Galera clusters.
+    /// The status of the Galera bridge; nil in other topologies.
     @OrNull public var bridge: BridgeStatus?
-    /// What the member says that makes the backups; nil when none does.
+    /// The backup status; nil if no member takes backups.
     @OrNull public var backup: BackupStatus?
-    /// What the leader found when it compared the members' rows.
+    /// The result of the leader's last comparison of the members' data.
     @OrNull public var verification: VerificationStatus?
 
     enum CodingKeys: String, CodingKey {
@@ -86,7 +86,7 @@ extension NodeStatus {
     }
 
     public struct Raft: Sendable, Hashable, Codable {
-        /// `leader`, `follower`, `candidate`, `learner`, …
+        /// The node's Raft state, such as `leader`, `follower`, `candidate` or `learner`.
         public var state: String
         public var term: Term
         /// The leader's `node.id`.
@@ -133,13 +133,13 @@ extension NodeStatus {
     }
 
     public struct Database: Sendable, Hashable, Codable {
-        /// How the agent has it: `managed`, `attached`, `galera`, `none`.
+        /// How the agent controls the database: `managed`, `attached`, `galera` or `none`.
         public var mode: String
         /// The state of the database role: `replica`, `promoting`, `primary`, …
         public var state: String
-        /// A socket's path or `host:port`.
+        /// The database's Unix socket path or `host:port`.
         @OrNull public var endpoint: String?
-        /// The position, as MariaDB writes it; empty when nothing was ever written.
+        /// The database's GTID position in MariaDB's notation; empty if nothing was ever written.
         @OrNull public var gtid: String?
         public var writable: Bool
 
@@ -155,7 +155,7 @@ extension NodeStatus {
     public struct Lag: Sendable, Hashable, Codable {
         /// Committed entries that the database has not applied.
         public var entries: UInt64
-        /// The age of the first of them; nil when unknown.
+        /// The age of the oldest unapplied entry; nil if unknown.
         @OrNull public var seconds: Double?
 
         public init(entries: UInt64, seconds: Double?) {

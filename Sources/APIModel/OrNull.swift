@@ -1,4 +1,4 @@
-/// A key that is always there in the JSON, `null` when there is nothing to say. A missing key is read as nil.
+/// An optional property that encodes nil as JSON `null` instead of omitting the key. A missing key decodes as nil.
 @propertyWrapper
 public struct OrNull<Value: Sendable & Hashable & Codable>: Sendable, Hashable, Codable {
     public var wrappedValue: Value?
@@ -17,7 +17,7 @@ public struct OrNull<Value: Sendable & Hashable & Codable>: Sendable, Hashable, 
 }
 
 extension KeyedDecodingContainer {
-    /// Found by the synthesised decoders in place of the one that throws for a missing key.
+    /// Synthesised decoders pick this overload, so that a missing key decodes as nil instead of throwing.
     public func decode<Value>(_ type: OrNull<Value>.Type, forKey key: Key) throws -> OrNull<Value> {
         try decodeIfPresent(type, forKey: key) ?? OrNull(wrappedValue: nil)
     }

@@ -1,29 +1,29 @@
-/// One export of orphans in `GET /orphans`.
+/// An entry of `GET /orphans`: one export of transactions that a database had but the committed log lacks.
 public struct OrphanExportSummary: Sendable, Hashable, Codable {
     public enum State: String, Sendable, Codable {
-        /// Nobody has dealt with it yet.
+        /// The export has been neither applied nor discarded.
         case open
-        /// Applied, except for transactions that conflict or need a person.
+        /// The export was applied, except for transactions that conflict or need manual work.
         case partial
         case applied
         case discarded
-        /// `bridge retry --accept-orphans` has accepted its transactions.
+        /// The export's transactions were accepted with `bridge retry --accept-orphans`.
         case accepted
-        /// A later export has all its transactions.
+        /// A later export contains all of this export's transactions.
         case superseded
-        /// An earlier release wrote it, and did not record what became of it.
+        /// An earlier release wrote the export and did not record its state.
         case unknown
 
         public var isPending: Bool { self == .open || self == .partial }
     }
 
-    /// The folder's name.
+    /// The name of the export's directory.
     public var name: String
     public var directory: String
-    /// RFC 3339, UTC.
+    /// When the transactions were exported (RFC 3339, UTC).
     public var exportedAt: String
     public var state: State
-    /// Nil when the files do not tell.
+    /// The number of exported transactions; nil if the export's files do not record it.
     @OrNull public var transactions: Int?
     /// Why the export cannot be applied.
     @OrNull public var obstacle: String?
@@ -45,15 +45,15 @@ public struct OrphanExportSummary: Sendable, Hashable, Codable {
     }
 }
 
-/// A changed row for people to read. Values are written like SQL literals, and long ones are shortened.
+/// A row change formatted for display. Values are written like SQL literals, and long ones are shortened.
 public struct DisplayedChange: Sendable, Hashable, Codable {
-    /// `schema.table`
+    /// The changed table, as `schema.table`.
     public var table: String
-    /// `@1`, `@2` and so on when the table's definition is unknown.
+    /// The column names, or `@1`, `@2` and so on if the table's definition is unknown.
     public var columns: [String]
-    /// Nil for an insert.
+    /// The row's before image; nil for an insert.
     @OrNull public var before: [String]?
-    /// Nil for a delete.
+    /// The row's after image; nil for a delete.
     @OrNull public var after: [String]?
     /// In a conflict: the row that the database has under the same key.
     @OrNull public var current: [String]?
@@ -67,16 +67,16 @@ public struct DisplayedChange: Sendable, Hashable, Codable {
     }
 }
 
-/// A transaction for people to read.
+/// A binlog transaction formatted for display.
 public struct DisplayedTransaction: Sendable, Hashable, Codable {
     public var gtid: String
-    /// When it was written, in UTC.
+    /// When the transaction was written, in UTC.
     public var time: String
     public var statements: [String]
     public var changes: [DisplayedChange] = []
-    /// How many more rows it changes.
+    /// The number of changed rows that are not listed in `changes`.
     public var omitted = 0
-    /// What could not be decoded.
+    /// Describes any part of the transaction that could not be decoded.
     @OrNull public var problem: String?
 
     public init(gtid: String, time: String, statements: [String], problem: String?) {
@@ -87,7 +87,7 @@ public struct DisplayedTransaction: Sendable, Hashable, Codable {
     }
 }
 
-/// The answer of `GET /orphans/{name}`.
+/// The response of `GET /orphans/{name}`: one page of an export's transactions.
 public struct OrphanPage: Sendable, Hashable, Codable {
     public var transactions: [DisplayedTransaction]
     /// The parameter `from` for the next page; nil on the last one.
@@ -108,14 +108,14 @@ public struct OrphanRequest: Sendable, Hashable, Codable {
     public init(dryRun: Bool? = nil) { self.dryRun = dryRun }
 }
 
-/// What became of one orphan at the primary.
+/// The outcome of applying one orphaned transaction to the primary.
 public struct OrphanOutcome: Sendable, Hashable, Codable {
     public enum Result: String, Sendable, Codable {
         case applied
         case alreadyApplied = "already_applied"
-        /// The primary's rows have changed since.
+        /// The affected rows have changed on the primary since the transaction was written.
         case conflict
-        /// It cannot be applied automatically, as DDL cannot.
+        /// The transaction cannot be applied automatically, for example because it is DDL.
         case unsupported
     }
 
@@ -133,7 +133,7 @@ public struct OrphanOutcome: Sendable, Hashable, Codable {
     }
 }
 
-/// The answer of `POST /orphans/{name}/apply` and `/discard`. In a dry run it tells what would happen.
+/// The response of `POST /orphans/{name}/apply` and `/discard`. In a dry run it reports what would happen.
 public struct OrphanReport: Sendable, Hashable, Codable {
     public var name: String
     public var dryRun: Bool
@@ -141,7 +141,7 @@ public struct OrphanReport: Sendable, Hashable, Codable {
     public var alreadyApplied = 0
     public var conflicts = 0
     public var unsupported = 0
-    /// The first of the conflicts and the unsupported transactions.
+    /// The first few transactions that conflict or are unsupported.
     public var unapplied: [OrphanOutcome] = []
     /// Whether the diverged site of a bridge rejoins; nil when no site waits for this export.
     @OrNull public var rejoins: Bool?
@@ -161,15 +161,15 @@ public struct OrphanReport: Sendable, Hashable, Codable {
     }
 }
 
-/// The answer of `GET /bridge/conflict`: where the applier of a bridge's standby site stopped.
+/// The response of `GET /bridge/conflict`: where the applier of a bridge's standby site stopped.
 public struct BridgeConflict: Sendable, Hashable, Codable {
     /// The Galera node with the replica channel.
     public var node: String
-    /// MariaDB's message, with its values.
+    /// MariaDB's error message, with row values unredacted.
     public var error: String
     /// The first transaction that the site lacks.
     @OrNull public var transaction: DisplayedTransaction?
-    /// The first of its changes that does not fit the site's data.
+    /// The transaction's first row change that conflicts with the site's data.
     @OrNull public var conflict: OrphanOutcome?
 
     public init(node: String, error: String, transaction: DisplayedTransaction?, conflict: OrphanOutcome?) {

@@ -1,12 +1,12 @@
 import ClusterCore
 
-/// Something that happened and why: an election, a failover, an endpoint's change. `GET /events` lists them.
+/// A cluster event and its cause, such as an election, a failover or a change of Galera node. `GET /events` lists them.
 public struct EventRecord: Sendable, Hashable, Codable {
-    /// RFC 3339, UTC.
+    /// When the event occurred (RFC 3339, UTC).
     public var time: String
-    /// A word to filter by, as `leader_elected`.
+    /// The event type, for filtering, such as `leader_elected`.
     public var kind: String
-    /// A sentence with the reason.
+    /// A sentence that describes the event and its cause.
     public var message: String
     @OrNull public var term: Term?
     @OrNull public var lsn: LSN?
@@ -20,14 +20,14 @@ public struct EventRecord: Sendable, Hashable, Codable {
     }
 }
 
-/// Transactions that a database had and the committed log has not: exported, never dropped without a word.
+/// Transactions found in a database but missing from the committed log. They are exported, never dropped silently.
 public struct OrphanRecord: Sendable, Hashable, Codable {
-    /// The first and the last, or the only one.
+    /// The first and last GTID of the orphaned transactions, or the only one.
     public var gtids: String
     public var transactions: Int
-    /// Readable SQL.
+    /// The path of the file that holds the transactions as readable SQL.
     public var sqlFile: String
-    /// RFC 3339, UTC.
+    /// When the transactions were exported (RFC 3339, UTC).
     public var exportedAt: String
 
     enum CodingKeys: String, CodingKey {
@@ -44,7 +44,7 @@ public struct OrphanRecord: Sendable, Hashable, Codable {
     }
 }
 
-/// Whether this node does its job: a leader serves writes, a follower follows, a witness keeps the log.
+/// Whether this node fulfils its role: a leader serves writes, a follower replicates, a witness stores the log.
 public enum Health: Sendable, Hashable {
     case ok
     case failing(reason: String)
@@ -52,12 +52,12 @@ public enum Health: Sendable, Hashable {
 
 /// One Galera node as the bridge sees it, for `GET /health/galera`.
 public struct EndpointHealth: Sendable, Hashable, Codable {
-    /// `host:port`
+    /// The Galera node's `host:port`.
     public var endpoint: String
     public var healthy: Bool
-    /// Whether the bridge feeds from it, or is fed into it, now.
+    /// Whether the bridge currently replicates from or to this Galera node.
     public var inUse: Bool
-    /// Why it is not healthy.
+    /// Why the Galera node is unhealthy.
     @OrNull public var reason: String?
 
     enum CodingKeys: String, CodingKey {

@@ -1,12 +1,12 @@
 import ClusterCore
 
-/// The body of `POST /cluster/recover`; all of it may be missing.
+/// The optional body of `POST /cluster/recover`.
 public struct RecoveryRequest: Sendable, Hashable, Codable {
-    /// Every voter that does not answer, by `node.id`: whoever asks says that these hosts are lost.
+    /// The `node.id` of every unreachable voter. The caller declares these hosts lost.
     public var lost: [String]?
-    /// Instead: the site that is left. Whoever asks says that all hosts elsewhere that do not answer are lost.
+    /// The surviving site, as an alternative to `lost`. The caller declares all unreachable hosts elsewhere lost.
     public var site: String?
-    /// Only tell what would happen.
+    /// Only reports what the recovery would do.
     public var dryRun: Bool?
 
     enum CodingKeys: String, CodingKey {
@@ -21,12 +21,12 @@ public struct RecoveryRequest: Sendable, Hashable, Codable {
     }
 }
 
-/// What it means to go on without a majority, from this node's data.
+/// The consequences of recovering from quorum loss with this node's data.
 public struct RecoveryPlan: Sendable, Hashable, Codable {
     public struct Absent: Sendable, Hashable, Codable {
         public var id: String
         public var role: Role
-        /// How far its log reached when it was last heard of; nil when this agent never heard of it.
+        /// The last LSN that the member reported; nil if this agent never had contact with it.
         @OrNull public var lastLSN: LSN?
         @OrNull public var silentForSeconds: Double?
 
@@ -44,15 +44,15 @@ public struct RecoveryPlan: Sendable, Hashable, Codable {
         }
     }
 
-    /// The node whose data would be the cluster's.
+    /// The node whose data the recovered cluster would continue with.
     public var node: String
     public var lastLSN: LSN
-    /// The last transaction that it has.
+    /// The GTID of the last transaction on the recovering node.
     public var gtid: String
     /// When the leader wrote the last entry; RFC 3339, UTC.
     @OrNull public var lastWrittenAt: String?
     public var absent: [Absent]
-    /// Members that answer; they go on as members.
+    /// The reachable members, which stay in the cluster.
     public var present: [String]
 
     enum CodingKeys: String, CodingKey {

@@ -1,7 +1,7 @@
-/// How far a site of a bridge is with loading the other site's data: `GET /bridge/reload`.
+/// The response of `GET /bridge/reload`: the progress of reloading a bridge site from the other site's data.
 public struct SiteReloadStatus: Sendable, Hashable, Codable {
     public enum State: String, Sendable, Hashable, Codable {
-        /// This site has not been loaded since its agent started.
+        /// No reload has run at this site since its agent started.
         case none
         case running
         case finished
@@ -9,18 +9,18 @@ public struct SiteReloadStatus: Sendable, Hashable, Codable {
     }
 
     public var state = State.none
-    /// What is done now, for people.
+    /// A human-readable description of the reload's current step.
     public var step = ""
-    /// Written into this site's cluster so far, and how much the other site estimates that it has.
+    /// The bytes loaded into this site so far. `totalBytes` is the other site's estimate of its data size.
     public var copiedBytes: UInt64 = 0
     public var totalBytes: UInt64 = 0
-    /// What came over the line for it, compressed.
+    /// The compressed bytes received over the link for the reload.
     public var receivedBytes: UInt64 = 0
-    /// Why the last attempt failed. It is tried again while `state` is `running`.
+    /// Why the last reload attempt failed. It is retried while `state` is `running`.
     @OrNull public var failure: String?
-    /// Where the writes lie that only this site had.
+    /// Where the writes that only this site had were exported to.
     @OrNull public var orphans: String?
-    /// Definitions that this site's servers did not accept.
+    /// The DDL statements that this site's servers rejected.
     public var leftOut: [String] = []
 
     enum CodingKeys: String, CodingKey {
@@ -33,7 +33,7 @@ public struct SiteReloadStatus: Sendable, Hashable, Codable {
 
     public init() {}
 
-    /// For people.
+    /// A human-readable progress line.
     public var description: String {
         guard copiedBytes > 0 else { return step }
         let total = max(totalBytes, copiedBytes)
@@ -41,9 +41,9 @@ public struct SiteReloadStatus: Sendable, Hashable, Codable {
     }
 }
 
-/// The body of `POST /bridge/reload`; it may be missing.
+/// The optional body of `POST /bridge/reload`.
 public struct SiteReloadRequest: Sendable, Hashable, Codable {
-    /// Only say whether it could be done.
+    /// Only checks whether the reload is possible.
     public var dryRun: Bool?
 
     enum CodingKeys: String, CodingKey { case dryRun = "dry_run" }

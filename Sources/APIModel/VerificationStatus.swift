@@ -1,8 +1,8 @@
 import Foundation
 
-/// The body of `POST /cluster/verify`; all of it may be missing.
+/// The optional body of `POST /cluster/verify`.
 public struct VerificationRequest: Sendable, Hashable, Codable {
-    /// `schema.table`; all tables when missing.
+    /// The table to verify, as `schema.table`. If omitted, all tables are verified.
     public var table: String?
     /// Whether members that differ are rebuilt from a copy.
     public var repair: Bool?
@@ -13,13 +13,13 @@ public struct VerificationRequest: Sendable, Hashable, Codable {
     }
 }
 
-/// What the comparison of all members has found.
+/// The progress and findings of a verification, which compares all members' data.
 public struct VerificationStatus: Sendable, Hashable, Codable {
-    /// Rows of one table that a member has differently from the leader.
+    /// Rows of one table that differ between a member and the leader.
     public struct Difference: Sendable, Hashable, Codable {
         public var node: String
         public var table: String
-        /// The primary keys of some of them.
+        /// The primary keys of a sample of the differing rows.
         public var keys: [String]
 
         public init(node: String, table: String, keys: [String]) {
@@ -29,15 +29,17 @@ public struct VerificationStatus: Sendable, Hashable, Codable {
         }
     }
 
-    /// Something besides rows that a member has differently from the leader: an account, a right, a routine, a table's column and so on.
+    /// An account, privilege or schema object (such as a routine or column) that differs between a member and the
+    /// leader.
     public struct Definition: Sendable, Hashable, Codable {
         public var node: String
         /// What differs, such as `account app@%: rights on shop.*`.
         public var name: String
-        /// What the leader has, or the beginning of it; nil where it is missing, and empty for passwords.
+        /// The leader's definition of the object, possibly shortened; nil if it lacks the object, and empty for
+        /// passwords.
         @OrNull public var leader: String?
         @OrNull public var member: String?
-        /// All of this in words.
+        /// A human-readable description of the difference.
         public var text: String
 
         public init(node: String, name: String, leader: String?, member: String?, text: String) {
@@ -49,11 +51,11 @@ public struct VerificationStatus: Sendable, Hashable, Codable {
         }
     }
 
-    /// The table that is being compared; nil when nothing is.
+    /// The table being compared; nil if no verification is running.
     @OrNull public var table: String?
     /// When the last comparison ended; RFC 3339, UTC.
     @OrNull public var finishedAt: String?
-    /// When one of all tables last ended.
+    /// When a verification of all tables last finished.
     @OrNull public var completeAt: String?
     /// When differences were last found; nil once all tables were compared without any.
     @OrNull public var differedAt: String?
@@ -61,9 +63,9 @@ public struct VerificationStatus: Sendable, Hashable, Codable {
     /// Tables that cannot be compared, with the reason, and members that did not take part.
     public var skipped: [String]
     public var differences: [Difference]
-    /// Missing in answers of earlier releases, which compare rows only.
+    /// The differences in accounts and schema objects. Earlier releases compare only rows and omit this.
     @OrNull public var definitions: [Definition]?
-    /// Why the last comparison was given up.
+    /// Why the last verification was aborted.
     @OrNull public var failure: String?
 
     enum CodingKeys: String, CodingKey {
@@ -93,7 +95,7 @@ public struct VerificationStatus: Sendable, Hashable, Codable {
 
     /// - Parameter isComplete: All tables were compared.
     public mutating func finish(at date: Date, isComplete: Bool) {
-        // Who waits for a comparison tells it from the one before by this, and a small table takes no second.
+        // Clients detect completion by a change of this timestamp, and a small table takes under a second.
         finishedAt = date.formatted(Date.ISO8601FormatStyle(includingFractionalSeconds: true))
         let time = date.formatted(.iso8601)
         if isComplete { completeAt = time }

@@ -2,15 +2,16 @@ import COpenSSL
 import Foundation
 
 public enum OpenSSL {
-    /// Keeps it from freeing its tables at `exit`, while other threads may use them. Call this before any other use of it.
+    /// Initialises OpenSSL without its `atexit` cleanup, which would free tables that other threads still use. Call
+    /// this before any other use of OpenSSL.
     public static func start() { OPENSSL_init_ssl(UInt64(OPENSSL_INIT_NO_ATEXIT), nil) }
 }
 
-/// What OpenSSL cannot read or make.
+/// A failure to parse, create or use a certificate or key.
 public struct CertificateFailure: Error, CustomStringConvertible {
     public var description: String
 
-    /// - Parameter what: in a few words. OpenSSL's own reason is added.
+    /// - Parameter what: A short description of the failure, to which OpenSSL's reason is appended.
     package init(_ what: String) {
         var text = [CChar](repeating: 0, count: 256)
         let code = ERR_get_error()
@@ -23,19 +24,19 @@ public struct CertificateFailure: Error, CustomStringConvertible {
 
 /// An X.509 certificate.
 public struct Certificate: Sendable, Hashable {
-    /// As it is signed and sent.
+    /// The certificate's DER encoding.
     public let der: [UInt8]
-    /// As RFC 4514 writes it.
+    /// The subject's distinguished name in RFC 4514 format.
     public let subject: String
     public let issuer: String
     /// The common name, if there is exactly one.
     public let commonName: String?
-    /// Empty if they cannot be read: such a certificate names nobody.
+    /// The subject alternative names; empty if they cannot be parsed, so that no name matches.
     public let alternativeNames: [AlternativeName]
     public let serial: [UInt8]
     public let notBefore: Date
     public let notAfter: Date
-    /// One whose constraints cannot be read has no rights.
+    /// Whether this is a CA certificate; false if its basic constraints cannot be parsed.
     public let isAuthority: Bool
     public let publicKey: PublicKey
 
@@ -45,7 +46,7 @@ public struct Certificate: Sendable, Hashable {
         self.init(x509)
     }
 
-    /// Reads what it says. `x509` stays the caller's.
+    /// Copies the fields of an OpenSSL `X509`. The caller keeps ownership of `x509`.
     package init(_ x509: OpaquePointer) {
         der = encode { i2d_X509(x509, $0) }
         subject = DistinguishedName.text(X509_get_subject_name(x509))
@@ -68,11 +69,11 @@ public struct Certificate: Sendable, Hashable {
         defer { BASIC_CONSTRAINTS_free(constraints) }
         isAuthority = constraints.map { $0.pointee.ca != 0 } ?? false
         publicKey = PublicKey(X509_get0_pubkey(x509))
-        // What could not be read is empty.
+        // Fields that could not be parsed are left empty, so discard OpenSSL's errors.
         ERR_clear_error()
     }
 
-    /// All certificates of a text; what else is in it is passed over.
+    /// Parses all certificates in a PEM text, skipping other content.
     public static func all(inPEM text: String) throws(CertificateFailure) -> [Certificate] {
         try TextBuffer.read(text) { bio throws(CertificateFailure) in
             var all: [Certificate] = []
@@ -81,7 +82,7 @@ public struct Certificate: Sendable, Hashable {
                 all.append(Certificate(x509))
             }
             let code = ERR_peek_last_error()
-            // The end of the text.
+            // PEM_R_NO_START_LINE only means that the end of the text was reached.
             guard code == 0 || ERR_GET_REASON(code) == PEM_R_NO_START_LINE else {
                 throw CertificateFailure("a certificate cannot be read")
             }
@@ -92,7 +93,7 @@ public struct Certificate: Sendable, Hashable {
 
     public var pem: String { TextBuffer.text { bio in use { PEM_write_bio_X509(bio, $0) } } }
 
-    /// Whether `authority` signed it; when either is valid is not looked at.
+    /// Whether `authority` is a CA that issued this certificate. Validity periods are not checked.
     public func isSigned(by authority: Certificate) -> Bool {
         authority.isAuthority && isSigned(withKeyOf: authority)
             && use { own in
@@ -105,14 +106,14 @@ public struct Certificate: Sendable, Hashable {
         return use { own in other.publicKey.use { X509_verify(own, $0) == 1 } }
     }
 
-    /// Whether its key usage allows both sides of a TLS connection.
+    /// Whether the certificate's key usage allows both TLS client and TLS server authentication.
     public var isForClientAndServer: Bool {
         use { x509 in
             [X509_PURPOSE_SSL_CLIENT, X509_PURPOSE_SSL_SERVER].allSatisfy { X509_check_purpose(x509, $0, 0) == 1 }
         }
     }
 
-    /// Its issuer, that one's issuer and so on, as far as `candidates` has them. Of a renewed issuer, the newer one counts.
+    /// Builds the issuer chain from `candidates`, as far as possible. If an issuer was renewed, the later expiry wins.
     public func issuers(among candidates: [Certificate]) -> [Certificate] {
         var path = [self]
         while let last = path.last, last.subject != last.issuer,
@@ -126,7 +127,7 @@ public struct Certificate: Sendable, Hashable {
     public static let conversionAdvice =
         "convert DER with `openssl x509`, .p7b with `openssl pkcs7 -print_certs`, and .pfx with `openssl pkcs12 -noenc`"
 
-    /// Gives `body` the certificate as OpenSSL knows it.
+    /// Calls `body` with a temporary OpenSSL `X509` for this certificate.
     package func use<Result>(_ body: (OpaquePointer?) -> Result) -> Result {
         let x509 = Self.parse(der)
         defer { X509_free(x509) }
@@ -148,7 +149,8 @@ public struct Certificate: Sendable, Hashable {
 }
 
 extension [Certificate] {
-    /// The order that TLS requires: the certificate of `key`, then its issuers upwards. Unchanged if none has that key.
+    /// Sorts a chain as TLS requires: the certificate of `key`, then its issuers. Unchanged if no certificate has that
+    /// key.
     public func ordered(for key: PublicKey) -> [Certificate] {
         guard let leaf = first(where: { $0.publicKey == key }) else { return self }
         let path = [leaf] + leaf.issuers(among: self)
@@ -156,14 +158,14 @@ extension [Certificate] {
     }
 }
 
-/// A host or another name that a certificate is good for.
+/// A certificate's subject alternative name (SAN).
 public enum AlternativeName: Sendable, Hashable {
     case dns(String)
     case uri(String)
-    /// 4 or 16 bytes.
+    /// An IPv4 or IPv6 address, as 4 or 16 bytes.
     case address([UInt8])
 
-    /// Frees `names`. Other kinds of names are left out.
+    /// Converts and frees OpenSSL's `GENERAL_NAMES`. Unsupported name types are skipped.
     static func all(_ names: OpaquePointer?) -> [AlternativeName] {
         guard let names else { return [] }
         defer { GENERAL_NAMES_free(names) }
@@ -180,7 +182,7 @@ public enum AlternativeName: Sendable, Hashable {
         }
     }
 
-    /// As OpenSSL's configuration writes it.
+    /// Formats the names as a `subjectAltName` value in OpenSSL's configuration syntax.
     static func configuration(_ names: [AlternativeName]) -> String {
         names.map { name in
             switch name {
@@ -217,7 +219,7 @@ enum DistinguishedName {
     }
 }
 
-/// The bytes of an object, by a function of OpenSSL's that tells their number when it gets no space.
+/// DER-encodes an object with an OpenSSL `i2d_*` function, which returns the length when given no buffer.
 func encode(_ write: (UnsafeMutablePointer<UnsafeMutablePointer<UInt8>?>?) -> Int32) -> [UInt8] {
     let length = Int(write(nil))
     guard length > 0 else { return [] }
@@ -227,7 +229,7 @@ func encode(_ write: (UnsafeMutablePointer<UnsafeMutablePointer<UInt8>?>?) -> In
     }
 }
 
-/// Memory that OpenSSL reads or writes as a file.
+/// Passes text to and from OpenSSL through a memory BIO.
 enum TextBuffer {
     static func read<Result, Failure>(
         _ text: String, _ body: (OpaquePointer?) throws(Failure) -> Result

@@ -1,13 +1,13 @@
 import COpenSSL
 import Foundation
 
-/// A certificate that is about to be signed.
+/// The fields of a certificate that is yet to be signed.
 public struct CertificateDraft {
     public enum Purpose: Equatable {
         case authority
-        /// Both sides of a connection.
+        /// A member's certificate, valid for TLS client and server authentication.
         case node([AlternativeName])
-        /// Whatever the reader takes it for.
+        /// A certificate without extensions, which leaves its usage unspecified.
         case none
     }
 
@@ -27,16 +27,15 @@ public struct CertificateDraft {
         self.notAfter = notAfter
     }
 
-    /// - Parameters:
-    ///   - publicKey: of whom the certificate is for.
-    ///   - issuer: nil for one that signs itself.
+    /// - Parameter publicKey: The subject's public key.
+    /// - Parameter issuer: The issuing CA's certificate; nil for a self-signed certificate.
     public func signed(
         with key: PrivateKey, for publicKey: PublicKey, by issuer: Certificate? = nil
     ) throws(CertificateFailure) -> Certificate {
         guard let x509 = X509_new() else { throw CertificateFailure("the certificate cannot be made") }
         defer { X509_free(x509) }
         var random = SystemRandomNumberGenerator()
-        // Positive, and never 0.
+        // A serial number must be positive, so its first byte is 1 to 127.
         let serial =
             [UInt8.random(in: 1...127, using: &random)]
             + (0..<19).map { _ in UInt8.random(in: 0 ... .max, using: &random) }
@@ -59,7 +58,7 @@ public struct CertificateDraft {
         return Certificate(x509)
     }
 
-    /// - Parameter issuer: may be the certificate itself.
+    /// Adds the issuer and the extensions, and signs. For a self-signed certificate, `issuer` is `x509` itself.
     private func finish(_ x509: OpaquePointer, issuer: OpaquePointer?, _ key: OpaquePointer?) -> Bool {
         X509_set_issuer_name(x509, X509_get_subject_name(issuer)) == 1
             && extensions(isIssued: issuer != x509).allSatisfy { kind, value in
@@ -67,7 +66,7 @@ public struct CertificateDraft {
             } && X509_sign(x509, key, EVP_sha256()) > 0
     }
 
-    /// As OpenSSL's configuration writes them.
+    /// The X.509 extensions for the certificate's purpose, in OpenSSL's configuration syntax.
     private func extensions(isIssued: Bool) -> [(Int32, String)] {
         switch purpose {
         case .none: []

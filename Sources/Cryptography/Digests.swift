@@ -1,17 +1,17 @@
 import COpenSSL
 
-/// Digests of bytes. Several parts count as one after the other.
+/// Cryptographic hash functions. Several input parts are hashed as their concatenation.
 public enum Digest {
     public static let sha256Bytes = 32
 
     public static func sha256(_ parts: [UInt8]...) -> [UInt8] { make(sha256Kind, parts.map { $0[...] }) }
     public static func sha256(_ parts: ArraySlice<UInt8>...) -> [UInt8] { make(sha256Kind, parts) }
-    /// For MariaDB's passwords, which are made of it.
+    /// SHA-1, which MariaDB's native password authentication requires.
     public static func sha1(_ parts: [UInt8]...) -> [UInt8] { make(sha1Kind, parts.map { $0[...] }) }
-    /// For object stores that want it as a checksum. Nil where this machine's policy forbids it.
+    /// MD5, which some object stores require as a checksum. Nil if the system's crypto policy forbids it.
     public static func md5(_ bytes: [UInt8]) -> [UInt8]? { md5Kind.pointer == nil ? nil : make(md5Kind, [bytes[...]]) }
 
-    /// Shows that whoever made it knows `key` (HMAC).
+    /// HMAC-SHA256 of `bytes` with `key`.
     public static func sha256(_ bytes: [UInt8], key: [UInt8]) -> [UInt8] {
         var length: UInt32 = 0
         return [UInt8](unsafeUninitializedCapacity: sha256Bytes) { space, count in
@@ -22,7 +22,7 @@ public enum Digest {
         }
     }
 
-    /// OpenSSL's own, which is never freed.
+    /// An algorithm fetched from OpenSSL once and never freed.
     struct Kind: @unchecked Sendable { let pointer: OpaquePointer? }
 
     static let sha256Kind = Kind(pointer: EVP_MD_fetch(nil, "SHA256", nil))

@@ -7,7 +7,7 @@ public struct KeyID: Sendable, Hashable, CustomStringConvertible {
 
     public var bigEndianBytes: [UInt8] { withUnsafeBytes(of: rawValue.bigEndian) { Array($0) } }
 
-    /// Eight hexadecimal digits.
+    /// The key ID as eight hexadecimal digits.
     public var description: String { String(String(UInt64(rawValue) | 1 << 32, radix: 16).dropFirst()) }
 }
 
@@ -49,7 +49,7 @@ public struct MasterKey: Sendable {
     /// Encrypts another key, so that it can be stored.
     public func wrap(_ other: MasterKey) -> [UInt8] { derive(for: .wrapping, salt: []).seal(other.digest) }
 
-    /// Nil unless `wrapped` was made by ``wrap(_:)`` of this key.
+    /// Decrypts a stored key. Returns nil unless `wrapped` came from ``wrap(_:)`` with this key.
     public func unwrap(_ wrapped: [UInt8]) -> MasterKey? {
         (try? derive(for: .wrapping, salt: []).open(wrapped)).map { MasterKey(digest: $0, directBackupKey: nil) }
     }

@@ -1,13 +1,13 @@
 import COpenSSL
 
-/// The public half of a key.
+/// The public key of an asymmetric key pair.
 public struct PublicKey: Sendable, Hashable {
-    /// As a SubjectPublicKeyInfo.
+    /// The key as a DER-encoded SubjectPublicKeyInfo.
     public let der: [UInt8]
-    /// Whether it is an ECDSA key on P-256.
+    /// Whether this is an ECDSA key on the P-256 curve.
     public let isP256: Bool
 
-    /// - Parameter key: nil for one that cannot be read. It has signed nothing.
+    /// - Parameter key: An OpenSSL `EVP_PKEY`, or nil for an unparsable key, which then verifies no signature.
     init(_ key: OpaquePointer?) {
         guard let key else {
             (der, isP256) = ([], false)
@@ -20,7 +20,7 @@ public struct PublicKey: Sendable, Hashable {
             && strcmp(name, "prime256v1") == 0
     }
 
-    /// Gives `body` the key as OpenSSL knows it.
+    /// Calls `body` with a temporary OpenSSL `EVP_PKEY` for this key.
     func use<Result>(_ body: (OpaquePointer?) -> Result) -> Result {
         let key = der.withUnsafeBufferPointer { bytes in
             var place = bytes.baseAddress
@@ -31,19 +31,19 @@ public struct PublicKey: Sendable, Hashable {
     }
 }
 
-/// A key that signs.
+/// A private key for signing certificates and TLS handshakes.
 public struct PrivateKey: Sendable {
     public let pem: String
     public let publicKey: PublicKey
 
-    /// Makes one for ECDSA on P-256.
+    /// Generates an ECDSA key on the P-256 curve.
     public init() {
         guard let key = wolfscale_make_p256() else { preconditionFailure("OpenSSL cannot make a key") }
         defer { EVP_PKEY_free(key) }
         self.init(key)
     }
 
-    /// Takes the first private key of the text. One that is encrypted cannot be read.
+    /// Parses the first private key in a PEM text. Keys with a passphrase are not supported.
     public init(pem: String) throws(CertificateFailure) {
         guard let key = Self.parse(pem) else {
             let hasPassphrase = pem.firstRange(of: "ENCRYPTED") != nil
@@ -63,7 +63,7 @@ public struct PrivateKey: Sendable {
 
     private static func parse(_ pem: String) -> OpaquePointer? { TextBuffer.read(pem) { wolfscale_read_key($0) } }
 
-    /// Gives `body` the key as OpenSSL knows it.
+    /// Calls `body` with a temporary OpenSSL `EVP_PKEY` for this key.
     package func use<Result>(_ body: (OpaquePointer?) -> Result) -> Result {
         let key = Self.parse(pem)
         defer { EVP_PKEY_free(key) }

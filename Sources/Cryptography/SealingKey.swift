@@ -1,6 +1,6 @@
 import COpenSSL
 
-/// A key that encrypts and authenticates, by AES-256-GCM. What it makes is a nonce, the ciphertext and a tag.
+/// An AES-256-GCM key for authenticated encryption. Sealed data consists of the nonce, the ciphertext and the tag.
 public struct SealingKey: Sendable {
     public struct Failure: Error, CustomStringConvertible {
         public let description = "the key is another one, or the bytes were changed"
@@ -10,17 +10,17 @@ public struct SealingKey: Sendable {
 
     private static let nonceBytes = 12
     private static let tagBytes = 16
-    /// How much longer bytes become.
+    /// The bytes that encryption adds to the plaintext: the nonce and the tag.
     public static let addedBytes = nonceBytes + tagBytes
     private static let cipher = Digest.Kind(pointer: EVP_CIPHER_fetch(nil, "AES-256-GCM", nil))
 
-    /// - Parameter bytes: 32 of them.
+    /// - Parameter bytes: The 32 bytes of the AES key.
     public init(_ bytes: [UInt8]) {
         precondition(bytes.count == 32)
         self.bytes = bytes
     }
 
-    /// - Parameter place: what the bytes belong to; they open only there.
+    /// - Parameter place: Associated data that binds the ciphertext to its location. Decryption needs the same value.
     public func seal(_ plain: [UInt8], at place: [UInt8] = []) -> [UInt8] {
         [UInt8](unsafeUninitializedCapacity: plain.count + Self.addedBytes) { space, count in
             plain.withUnsafeBytes { seal($0, at: place, into: UnsafeMutableRawBufferPointer(space)) }
@@ -28,7 +28,7 @@ public struct SealingKey: Sendable {
         }
     }
 
-    /// - Parameter space: has room for ``addedBytes`` more than `plain`.
+    /// - Parameter space: The output buffer, at least ``addedBytes`` longer than `plain`.
     public func seal(_ plain: UnsafeRawBufferPointer, at place: [UInt8], into space: UnsafeMutableRawBufferPointer) {
         precondition(space.count >= plain.count + Self.addedBytes)
         var random = SystemRandomNumberGenerator()
@@ -64,7 +64,7 @@ public struct SealingKey: Sendable {
         return plain
     }
 
-    /// Nil when the key is another one, or the bytes were changed.
+    /// Decrypts `sealed`. Returns nil if the key is wrong or the data was modified.
     public func open(_ sealed: UnsafeRawBufferPointer, at place: [UInt8]) -> [UInt8]? {
         guard sealed.count >= Self.addedBytes, let input = sealed.baseAddress?.assumingMemoryBound(to: UInt8.self)
         else { return nil }
@@ -83,7 +83,7 @@ public struct SealingKey: Sendable {
                     || EVP_DecryptUpdate(
                         context, space.baseAddress, &written, input + Self.nonceBytes, Int32(length)) == 1)
                 && EVP_CIPHER_CTX_ctrl(context, EVP_CTRL_AEAD_SET_TAG, Int32(tag.count), &tag) == 1
-            // Nothing is left to write; the tag is compared.
+            // In GCM, finalising writes no output and only verifies the tag.
             var rest: UInt8 = 0
             isGood = isGood && EVP_DecryptFinal_ex(context, &rest, &written) == 1
             count = isGood ? length : 0

@@ -1,13 +1,13 @@
 import COpenSSL
 
-/// What somebody wants a certificate for (PKCS #10), signed with the key that it is to name.
+/// A PKCS #10 certificate signing request (CSR).
 public struct SigningRequest {
     public let commonName: String?
     public let names: [AlternativeName]
     public let publicKey: PublicKey
     public let isSignedWithItsKey: Bool
 
-    /// - Returns: the request as PEM.
+    /// Creates a certificate signing request, signed with `key`, in PEM format.
     public static func make(
         commonName: String, names: [AlternativeName], key: PrivateKey
     ) throws(CertificateFailure) -> String {

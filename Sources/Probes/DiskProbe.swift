@@ -6,7 +6,7 @@ import Synchronization
 /// answers queries, and an idle one writes nothing, so only a probe shows that the disk works.
 public final class DiskProbe: Sendable {
     public struct Sample: Sendable {
-        /// The number of the write in flight; nil between two writes.
+        /// The sequence number of the probe write in flight; nil between two writes.
         public var inFlight: UInt64?
         /// The I/O error of the last write.
         public var failure: String?
@@ -36,7 +36,8 @@ public final class DiskProbe: Sendable {
             if file < 0 { file = openUnnamedFile() }
             let block = [UInt8](repeating: UInt8(truncatingIfNeeded: number), count: 512)
             let works = file >= 0 && pwrite(file, block, block.count, 0) == block.count && fdatasync(file) == 0
-            // A full disk is found by its free space, and a directory that is missing may be installed soon.
+            // Only I/O errors count: the free space check detects a full disk, and a missing directory may be created
+            // soon.
             let failure = !works && [EIO, EROFS].contains(errno) ? String(cString: strerror(errno)) : nil
             state.withLock { ($0.sample.inFlight, $0.sample.failure) = (nil, failure) }
             sleep(1)
@@ -69,7 +70,7 @@ public struct BlockDevice: Sendable {
         guard writtenBytes != nil else { return nil }
     }
 
-    /// Of completed writes, since the host started. Never waits for the device.
+    /// The bytes that the device has finished writing since boot. Reading this never blocks on the device.
     public var writtenBytes: UInt64? {
         guard let text = try? String(contentsOfFile: statistics, encoding: .utf8) else { return nil }
         return text.split(separator: " ").dropFirst(6).first.flatMap { UInt64($0) }.map { $0 &* 512 }

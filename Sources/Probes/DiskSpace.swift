@@ -15,15 +15,15 @@ public struct DiskSpace: Sendable, Hashable {
     }
 
     public var totalBytes: UInt64
-    /// What an ordinary user may still write.
+    /// The free bytes available to an unprivileged user.
     public var availableBytes: UInt64
 
-    /// 0 to 1.
+    /// The used fraction of the file system, from 0 to 1.
     public var usedFraction: Double {
         totalBytes == 0 ? 0 : 1 - Double(min(availableBytes, totalBytes)) / Double(totalBytes)
     }
 
-    /// Asks the system; does not block on a local file system.
+    /// Calls `statvfs`, which does not block on a local file system.
     public init(of path: String) throws(Failure) {
         var status = statvfs()
         guard statvfs(path, &status) == 0 else { throw Failure(path: path, errno: errno) }

@@ -1,9 +1,9 @@
-/// All values of one metric at one moment.
+/// A Prometheus metric with its current samples.
 public struct MetricFamily: Sendable, Equatable {
     public enum Kind: String, Sendable { case counter, gauge, histogram }
 
     public struct Sample: Sendable, Equatable {
-        /// `_bucket`, `_sum`, `_count` of a histogram.
+        /// The suffix of the metric's name for a histogram sample: `_bucket`, `_sum` or `_count`.
         public var suffix = ""
         public var labels: [Label] = []
         public var value: Double
@@ -19,10 +19,10 @@ public struct MetricFamily: Sendable, Equatable {
         }
     }
 
-    /// As `wolfscale_raft_term`; counters end in `_total`, units are base units.
+    /// The metric's name, such as `wolfscale_raft_term`. Counters end in `_total`, and units are base units.
     public var name: String
     public var kind: Kind
-    /// One sentence.
+    /// The metric's HELP text, one sentence long.
     public var help: String
     public var samples: [Sample]
 
@@ -53,12 +53,12 @@ public struct MetricFamily: Sendable, Equatable {
         counter(name, help, Double(value))
     }
 
-    /// - Parameter samples: of ``DurationHistogram``.
+    /// - Parameter samples: The buckets, sum and count that a ``DurationHistogram`` produces.
     public static func histogram(_ name: String, _ help: String, _ samples: [Sample]) -> MetricFamily {
         MetricFamily(name: name, kind: .histogram, help: help, samples: samples)
     }
 
-    /// One value for each of `items`; those for which it is nil are left out.
+    /// A metric with one labelled sample per item. Items for which `value` returns nil are skipped.
     public static func each<Item>(
         _ kind: Kind, _ name: String, _ help: String, _ items: some Sequence<Item>,
         _ value: (Item) -> (labels: KeyValuePairs<String, String>, value: Double)?
@@ -70,7 +70,8 @@ public struct MetricFamily: Sendable, Equatable {
             })
     }
 
-    /// Which of some words holds: 1 for it, 0 for the others, so that a change is a change of values and not of series.
+    /// A state set: a gauge that is 1 for the current state and 0 for the others, so that a transition changes values
+    /// rather than series.
     public static func state(
         _ name: String, _ help: String, _ words: [String], is current: String, label: String = "state"
     ) -> MetricFamily {
@@ -79,27 +80,27 @@ public struct MetricFamily: Sendable, Equatable {
     }
 }
 
-/// Counts of durations, in buckets that each hold what is not longer than their bound.
+/// A latency histogram whose buckets have inclusive upper bounds.
 public struct DurationHistogram: Sendable, Hashable {
-    /// Upper bounds in seconds, ascending.
+    /// The buckets' upper bounds in seconds, ascending.
     public static let bounds: [Double] = [
         0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10,
     ]
 
     private var counts = [UInt64](repeating: 0, count: DurationHistogram.bounds.count + 1)
-    /// Of all durations together.
+    /// The sum of all recorded durations.
     public private(set) var seconds = 0.0
 
     public init() {}
 
-    /// - Parameter count: how many things took that long each.
+    /// - Parameter count: The number of observations of this duration to record.
     public mutating func add(_ duration: Duration, count: Int = 1) {
         let value = duration / .seconds(1)
         counts[Self.bounds.firstIndex { value <= $0 } ?? Self.bounds.count] += UInt64(count)
         seconds += value * Double(count)
     }
 
-    /// From counts that somebody else has kept: the last one is of what is longer than all bounds.
+    /// Converts per-bucket counts to cumulative Prometheus samples. The last count is the overflow (`+Inf`) bucket.
     public static func samples(
         labels: [MetricFamily.Label] = [], bounds: [Double], counts: [UInt64], seconds: Double
     ) -> [MetricFamily.Sample] {
@@ -146,7 +147,7 @@ public enum MetricsText {
     public static func number(_ value: Double) -> String {
         if value.isNaN { return "NaN" }
         if value.isInfinite { return value < 0 ? "-Inf" : "+Inf" }
-        // Exactly, and without an exponent or a fraction where there is none.
+        // Print integers exactly, without an exponent or a fraction.
         if let whole = Int64(exactly: value) { return String(whole) }
         return "\(value)"
     }
@@ -158,7 +159,7 @@ public enum MetricsText {
             case "\\": escaped += "\\\\"
             case "\n": escaped += "\\n"
             case "\"" where quotes: escaped += "\\\""
-            // Parsers cut lines at other line ends too.
+            // Some Prometheus parsers also split lines at these characters.
             case "\r", "\u{0B}", "\u{0C}", "\u{85}", "\u{2028}", "\u{2029}": escaped += " "
             default: escaped.unicodeScalars.append(scalar)
             }

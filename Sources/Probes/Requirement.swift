@@ -1,24 +1,23 @@
 import MariaDBClient
 
-/// One setting that the agent's promise rests on, and what the server has instead.
+/// A MariaDB setting that the agent's guarantees depend on, with the server's actual value.
 public struct Requirement: Sendable, Hashable {
     public enum Weight: String, Sendable, Hashable, Codable {
-        /// The agent does not serve without it.
+        /// The agent refuses to serve unless the setting is correct.
         case required
-        /// It works without, worse.
+        /// The setting is recommended, but the agent works without it.
         case advised
     }
 
     public var variable: String
     public var wanted: String
-    /// Nil when the server has no such variable.
+    /// The server's actual value; nil if it has no such variable.
     public var found: String?
     public var weight: Weight
-    /// What goes wrong without it, in one sentence.
+    /// What goes wrong if the requirement is not met, in one sentence.
     public var reason: String
-    /// The line that mends it, for the `[mariadb]` section of an option file; for a version, what to install.
+    /// The fix: a line for the `[mariadb]` section of an option file, or the version to install.
     public var remedy: String
-    /// Whether the server has it right.
     public var isMet: Bool
 
     public init(
@@ -34,15 +33,15 @@ public struct Requirement: Sendable, Hashable {
     }
 }
 
-/// What a server needs to become a primary whose commits wait for a majority.
+/// The settings that MariaDB needs to act as a primary whose commits wait for the quorum.
 enum RequirementProfile {
     struct Setting {
         let variable: String
         let wanted: String
-        /// Other values that serve as well, in upper case.
+        /// Other acceptable values of the variable, in upper case.
         var alsoGood: Set<String> = []
         var weight = Requirement.Weight.required
-        /// Only some releases have the variable; the others do right without it.
+        /// Whether the variable may be absent, because releases that lack it behave correctly.
         var isOptional = false
         let reason: String
     }
@@ -101,8 +100,8 @@ enum RequirementProfile {
 
 /// Compares a server's settings with what the agent needs; `wolfscale validate` prints the outcome.
 public enum RequirementCheck {
-    /// Asks the server. Blocks: call it from a runner's thread.
-    /// - Returns: all requirements, met or not, in a fixed order.
+    /// Reads and checks the server's settings. Blocks: call it on a ``SQLRunner``'s thread.
+    /// - Returns: All requirements, met or not, in a fixed order.
     public static func run(_ session: SQLSession) throws(SQLError) -> [Requirement] {
         let variables = try DatabaseProbe.variables(session, RequirementProfile.settings.map(\.variable))
         let version = try session.query("SELECT @@version").scalar ?? ""

@@ -17,11 +17,11 @@ public final class ServerCertificate: Sendable {
         }
     }
 
-    /// Nil for a certificate that exists only in memory.
+    /// The paths of the PEM files; nil for a certificate that exists only in memory.
     public let files: (certificate: String, privateKey: String)?
     private let loaded: Mutex<Loaded>
 
-    /// Reads two PEM files; blocks.
+    /// Reads the certificate and key from PEM files, blocking the thread.
     public init(certificate: String, privateKey: String) throws(CertificateFailure) {
         loaded = Mutex(try Loaded(TLSIdentity(certificateFile: certificate, keyFile: privateKey)))
         files = (certificate, privateKey)

@@ -2,34 +2,35 @@ import COpenSSL
 import Cryptography
 import Foundation
 
-/// What many connections share: the certificate that they show, and whose certificates they believe.
+/// An OpenSSL context shared by many connections: the certificate to present, and how to verify the peer's.
 public final class TLSContext: @unchecked Sendable {  // OpenSSL lets threads share a context that nobody changes
     public enum Version: Sendable { case v12, v13 }
 
-    /// Which certificates of the other side are accepted.
+    /// The policy for verifying the peer's certificate.
     public enum Trust: Sendable {
-        /// Any, or none. A server does not ask for one.
+        /// Accepts any peer. A server does not request a client certificate.
         case anybody
-        /// One that an authority has signed, whomever it names.
+        /// Requires a certificate signed by a trusted CA, without checking its name.
         case signed(by: Authorities)
-        /// For servers: the same, but a client may also show none.
+        /// For servers: a client certificate is optional, but must be signed by a trusted CA if presented.
         case signedOrNone(by: Authorities)
-        /// For clients: one that also names the host that was dialled, or the address of the connection.
+        /// For clients: requires a certificate from a trusted CA that names the dialled host or the peer's IP address.
         case signedForHost(by: Authorities)
-        /// Those to which the function has no objection. It gets the certificates shown, the other side's own first.
+        /// Custom verification. The closure receives the peer's chain, leaf first, and returns a reason to reject it,
+        /// or nil.
         case judged(by: @Sendable ([Certificate]) -> String?)
     }
 
     let handle: OpaquePointer
     public let trust: Trust
 
-    /// - Parameter identity: nil for a client that shows no certificate.
+    /// - Parameter identity: The certificate and key to present; nil for a client without one.
     public init(_ identity: TLSIdentity?, trusting trust: Trust, from version: Version) throws(CertificateFailure) {
         guard let handle = SSL_CTX_new(TLS_method()) else { throw CertificateFailure("TLS cannot be set up") }
         self.handle = handle
         self.trust = trust
-        // Debian's level, 2, refuses RSA keys of 1024 bits, and level 1 still refuses SHA-1, also in our own certificate. Where
-        // only the other side checks one, that is its decision. Versions and ciphers are set below.
+        // Debian's default security level, 2, rejects 1024-bit RSA keys, and level 1 still rejects SHA-1, even in our
+        // own certificate. If only the peer verifies, that is left to the peer. Versions and ciphers are set below.
         let level: Int32 = if case .anybody = trust { 0 } else { 1 }
         SSL_CTX_set_security_level(handle, level)
         guard wolfscale_configure_tls(handle, version == .v13 ? TLS1_3_VERSION : TLS1_2_VERSION) == 1,
@@ -42,7 +43,7 @@ public final class TLSContext: @unchecked Sendable {  // OpenSSL lets threads sh
 
     deinit { SSL_CTX_free(handle) }
 
-    /// The quickest first. Old drivers know only the last ones.
+    /// The TLS 1.2 ciphers, fastest first. Old drivers support only the last ones.
     private static let ciphersOf12 =
         "ECDHE+AES128+AESGCM:ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE+AES:kRSA+AESGCM:kRSA+AES:!AESCCM:!aNULL:!PSK"
     private static let ciphersOf13 = "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
@@ -75,7 +76,7 @@ public final class TLSContext: @unchecked Sendable {  // OpenSSL lets threads sh
 /// A certificate with its key.
 public struct TLSIdentity: Sendable {
     public var certificate: Certificate
-    /// Shown with it.
+    /// The issuing CAs' certificates, which are presented along with the leaf.
     public var issuers: [Certificate]
     var key: PrivateKey
 
@@ -87,18 +88,18 @@ public struct TLSIdentity: Sendable {
         (certificate, issuers) = (first, Array(chain.dropFirst()))
     }
 
-    /// Reads two PEM files; blocks.
+    /// Reads the certificate chain and key from PEM files, blocking the thread.
     public init(certificateFile: String, keyFile: String) throws(CertificateFailure) {
         try self.init(chain: try Certificate.all(inFile: certificateFile), keyPEM: try text(of: keyFile))
     }
 }
 
-/// Those who sign the certificates that are believed.
+/// A set of trusted certificate authorities.
 public enum Authorities: Sendable {
     case only([Certificate])
-    /// Those of the operating system, and these.
+    /// The operating system's CAs, plus the given ones.
     case system(and: [Certificate] = [])
-    /// A PEM file, or a folder that `openssl rehash` has prepared.
+    /// The CAs in a PEM file, or in a directory prepared by `openssl rehash`.
     case path(String)
 
     fileprivate func load(into context: OpaquePointer) throws(CertificateFailure) {
@@ -123,7 +124,7 @@ public enum Authorities: Sendable {
 }
 
 extension Certificate {
-    /// Those of a PEM file, at least one; blocks.
+    /// Reads all certificates in a PEM file, blocking the thread. Throws if there are none.
     public static func all(inFile path: String) throws(CertificateFailure) -> [Certificate] {
         let certificates = try all(inPEM: text(of: path))
         guard !certificates.isEmpty else {

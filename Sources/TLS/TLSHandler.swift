@@ -1,45 +1,46 @@
 import Cryptography
 import NIOCore
 
-/// Encrypts a channel. Nothing is read or sent in plain text from the moment that it is added, and what is written waits
-/// for the handshake.
+/// A NIO handler that encrypts a channel with TLS. Once it is added, nothing is read or sent in plaintext, and writes
+/// are buffered until the handshake completes.
 ///
-/// The channel behaves as it would without TLS: `close` does not wait for the other side, and a connection that ends without
-/// TLS' goodbye just ends. So only protocols belong on it that say themselves where a message ends. A failure arrives as a
-/// ``TLSError``, and closes the channel.
+/// The channel behaves as it would without TLS: `close` does not wait for the peer, and a missing close_notify is no
+/// error. So use it only for protocols that frame their own messages. A failure fires a ``TLSError`` and closes the
+/// channel.
 public final class TLSHandler: ChannelDuplexHandler {
     public typealias InboundIn = ByteBuffer
     public typealias InboundOut = ByteBuffer
     public typealias OutboundIn = ByteBuffer
     public typealias OutboundOut = ByteBuffer
 
-    /// The event after which data flows.
+    /// The user inbound event that is fired when the TLS handshake has completed.
     public struct Established: Sendable {}
 
     private enum State { case unconnected, shakingHands, established, closed }
 
-    // Any call into the pipeline may call this handler again, so its state is complete before each one.
+    // Any call into the pipeline may re-enter this handler, so update the state before each one.
     private let session: TLSSession
     private var state = State.unconnected
     private var hasInputEnded = false
     private var hasOutputEnded = false
-    /// What OpenSSL may still send by itself. It answers each attempt to renegotiate, also if nobody reads the answers.
+    /// The byte budget for OpenSSL's automatic replies. It answers every renegotiation attempt, even if the peer never
+    /// reads.
     private var replyBytesLeft = 16 << 10
-    /// Written, and not encrypted yet.
+    /// Plaintext that was written but not yet flushed and encrypted.
     private var unsent: [ByteBuffer] = []
     private var promises: [EventLoopPromise<Void>] = []
 
     public init(accepting context: TLSContext) throws(TLSError) { session = try TLSSession(context, as: .server) }
 
-    /// - Parameter host: the name that was dialled; nil for an address.
+    /// - Parameter host: The server name for SNI and verification; nil when connecting to an IP address.
     public init(dialling host: String?, with context: TLSContext) throws(TLSError) {
         session = try TLSSession(context, as: .client(host: host))
     }
 
-    /// nil before the handshake is done, and if the other side showed none.
+    /// The peer's certificate; nil before the handshake completes, or if the peer presented none.
     public var peerCertificate: Certificate? { state == .established ? session.peerCertificate : nil }
 
-    // MARK: Beginning
+    // MARK: Handshake
 
     public func handlerAdded(context: ChannelHandlerContext) { if context.channel.isActive { begin(context) } }
 
@@ -84,13 +85,13 @@ public final class TLSHandler: ChannelDuplexHandler {
         guard state == .established, !hasInputEnded else { return }
         var plain = ByteBuffer()
         let mayContinue = Result { () throws(TLSError) in try session.decrypt(into: &plain) }
-        // All is taken, and the channel can use its buffer again.
+        // OpenSSL has consumed all input. Release the buffer so that the channel can reuse it.
         session.incoming = ByteBuffer()
         replyBytesLeft -= session.outgoing.readableBytes
         guard replyBytesLeft >= 0 else { return fail(.failed("the other side keeps asking for new keys"), context) }
         if plain.readableBytes > 0 { context.fireChannelRead(wrapInboundOut(plain)) }
         switch mayContinue {
-        // OpenSSL may have something to answer, such as a change of keys.
+        // Reading may have made OpenSSL produce output, such as the reply to a key update.
         case .success(true): send(context)
         case .success(false):
             context.fireChannelReadComplete()
@@ -105,7 +106,7 @@ public final class TLSHandler: ChannelDuplexHandler {
         guard state != .closed else { return promise?.fail(ChannelError.ioOnClosedChannel) ?? () }
         guard !hasOutputEnded else { return promise?.fail(ChannelError.outputClosed) ?? () }
         let bytes = unwrapOutboundIn(data)
-        // Small writes share a record.
+        // Coalesce small writes into one TLS record.
         if let last = unsent.indices.last, unsent[last].readableBytes + bytes.readableBytes <= TLSSession.recordBytesMax
         {
             unsent[last].writeImmutableBuffer(bytes)
@@ -132,7 +133,7 @@ public final class TLSHandler: ChannelDuplexHandler {
         context.writeAndFlush(wrapOutboundOut(bytes), promise: promise)
     }
 
-    // MARK: Ending
+    // MARK: Closing
 
     public func close(context: ChannelHandlerContext, mode: CloseMode, promise: EventLoopPromise<Void>?) {
         if mode == .output { flush(context: context) }
@@ -157,11 +158,11 @@ public final class TLSHandler: ChannelDuplexHandler {
 
     public func handlerRemoved(context: ChannelHandlerContext) { end(ChannelError.ioOnClosedChannel) }
 
-    /// The other side has said goodbye, or closed its half of the socket.
+    /// Handles the peer's close_notify or TCP half-close.
     private func endInput(_ context: ChannelHandlerContext) {
         guard state != .closed, !hasInputEnded else { return }
         hasInputEnded = true
-        // Only a channel that is closed already cannot tell.
+        // Reading the channel option fails only if the channel is already closed.
         guard (try? context.channel.syncOptions?.getOption(.allowRemoteHalfClosure)) == true else {
             return close(context: context, mode: .all, promise: nil)
         }
@@ -171,7 +172,7 @@ public final class TLSHandler: ChannelDuplexHandler {
     private func fail(_ error: TLSError, _ context: ChannelHandlerContext) {
         guard state != .closed else { return }
         end(error)
-        // The alert tells the other side why.
+        // Send the pending TLS alert, so that the peer learns the reason.
         send(context)
         context.fireErrorCaught(error)
         context.close(promise: nil)

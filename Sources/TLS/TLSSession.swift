@@ -2,15 +2,15 @@ import COpenSSL
 import Cryptography
 import NIOCore
 
-/// Why a connection with TLS ended.
+/// Why a TLS connection failed.
 public enum TLSError: Error, CustomStringConvertible {
-    /// The other side closed it before the handshake was done.
+    /// The peer closed the connection before the handshake completed.
     case closedInHandshake
-    /// No trusted authority has signed this certificate of the other side, or it is not valid now.
+    /// The peer's certificate is not signed by a trusted CA, or is outside its validity period.
     case untrusted(Certificate?, reason: String)
-    /// The other side's certificate is for another host, or ``TLSContext/Trust/judged(by:)`` objects to it.
+    /// The peer's certificate names another host, or the custom verification rejected it.
     case rejected(String)
-    /// The other side has refused this one, or broken the protocol; in OpenSSL's words.
+    /// The peer rejected the handshake or violated the protocol. The text is OpenSSL's.
     case failed(String)
 
     public var description: String {
@@ -24,30 +24,30 @@ public enum TLSError: Error, CustomStringConvertible {
     }
 }
 
-/// OpenSSL's side of one connection, without a socket: it reads ``incoming`` and writes to ``outgoing``.
+/// The OpenSSL state of one TLS connection, without a socket: it reads from ``incoming`` and writes to ``outgoing``.
 final class TLSSession {
     enum Side {
         case server
-        /// - Parameter host: as it was dialled; nil for an address.
+        /// - Parameter host: The server name for SNI and verification; nil when connecting to an IP address.
         case client(host: String?)
     }
 
-    /// From the network. What OpenSSL has not taken yet stays here.
+    /// Ciphertext from the network that OpenSSL has not consumed yet.
     var incoming = ByteBuffer()
-    /// For the network.
+    /// Ciphertext waiting to be written to the network.
     var outgoing = ByteBuffer()
-    /// The other side's, for ``TLSContext/Trust/signedForHost(by:)``.
+    /// The peer's address, which ``TLSContext/Trust/signedForHost(by:)`` checks against its certificate.
     var address: SocketAddress?
 
     private let ssl: OpaquePointer
     private let context: TLSContext
     private var host: String?
-    /// Why the other side's certificate was not accepted.
+    /// Why the peer's certificate was rejected.
     private var objection: TLSError?
 
-    /// The most plain text that one record holds.
+    /// The maximum plaintext size of a TLS record.
     static let recordBytesMax = 16 << 10
-    /// The most that a record adds to it, in any of our ciphers.
+    /// The maximum overhead per TLS record with any enabled cipher.
     private static let recordOverheadBytes = 96
 
     init(_ context: TLSContext, as side: Side) throws(TLSError) {
@@ -72,7 +72,7 @@ final class TLSSession {
 
     deinit { SSL_free(ssl) }
 
-    /// - Returns: whether the handshake is done; otherwise it needs more from the other side.
+    /// - Returns: True if the handshake is complete, false if it needs more input from the peer.
     func shakeHands() throws(TLSError) -> Bool {
         ERR_clear_error()
         let result = SSL_do_handshake(ssl)
@@ -86,13 +86,12 @@ final class TLSSession {
         }
     }
 
-    /// Appends the plain text of all whole records that have come.
-    ///
-    /// - Returns: whether the other side may send more.
+    /// Decrypts all complete TLS records received so far and appends them to `plain`.
+    /// - Returns: False once the peer has sent close_notify.
     func decrypt(into plain: inout ByteBuffer) throws(TLSError) -> Bool {
         ERR_clear_error()
         while incoming.readableBytes > 0 || SSL_pending(ssl) > 0 {
-            // Enough for all, unless a record has begun in an earlier read.
+            // This much space holds all the plaintext, unless a record began in an earlier read.
             let space = incoming.readableBytes + Int(SSL_pending(ssl))
             var result: Int32 = 0
             plain.writeWithUnsafeMutableBytes(minimumWritableBytes: space) {
@@ -114,19 +113,19 @@ final class TLSSession {
         let records = plain.readableBytes / Self.recordBytesMax + 1
         outgoing.reserveCapacity(minimumWritableBytes: plain.readableBytes + records * Self.recordOverheadBytes)
         var written = 0
-        // Our buffers take everything, so OpenSSL writes everything or fails.
+        // The output buffer never fills up, so OpenSSL writes everything or fails.
         guard plain.withUnsafeReadableBytes({ SSL_write_ex(ssl, $0.baseAddress, $0.count, &written) }) == 1 else {
             throw Self.lastError()
         }
     }
 
-    /// Tells the other side that nothing follows.
+    /// Queues the close_notify alert for the peer.
     func sayGoodbye() {
         SSL_shutdown(ssl)
         ERR_clear_error()
     }
 
-    /// Accepted in the handshake; nil if the other side showed none.
+    /// The peer's certificate as accepted in the handshake; nil if it presented none.
     var peerCertificate: Certificate? { SSL_get0_peer_certificate(ssl).map(Certificate.init) }
 
     private static func lastError() -> TLSError {
@@ -136,14 +135,14 @@ final class TLSSession {
         return .failed(text ?? "error \(code) of OpenSSL")
     }
 
-    // MARK: The other side's certificate
+    // MARK: Peer certificate verification
 
-    /// OpenSSL calls this in the handshake, instead of its own check.
+    /// The certificate verification callback, which OpenSSL calls during the handshake in place of its own check.
     static func verify(_ check: OpaquePointer?) -> Bool {
         guard let ssl = X509_STORE_CTX_get_ex_data(check, SSL_get_ex_data_X509_STORE_CTX_idx()) else { return false }
         let session = session(SSL_get_ex_data(OpaquePointer(ssl), 0))
         session.objection = session.objection(to: check)
-        // The error decides which alert the other side gets.
+        // The verification error code determines which TLS alert the peer receives.
         if case .rejected? = session.objection { X509_STORE_CTX_set_error(check, X509_V_ERR_CERT_REJECTED) }
         return session.objection == nil
     }
@@ -159,7 +158,7 @@ final class TLSSession {
             return .untrusted(shown.map(Certificate.init), reason: reason.map { String(cString: $0) } ?? "")
         }
         guard case .signedForHost = context.trust else { return nil }
-        // The common name counts only in a certificate without other names.
+        // The common name is matched only if the certificate has no subject alternative names.
         let hasNames = X509_get_ext_by_NID(shown, NID_subject_alt_name, -1) >= 0
         let flags = UInt32(hasNames ? X509_CHECK_FLAG_NEVER_CHECK_SUBJECT : 0)
         if let host, X509_check_host(shown, host, 0, flags, nil) == 1 { return nil }
@@ -168,7 +167,7 @@ final class TLSSession {
         return .rejected("the other side's certificate does not name \(names.isEmpty ? "its host" : names)")
     }
 
-    // MARK: What OpenSSL takes for a socket
+    // MARK: An OpenSSL BIO backed by byte buffers
 
     private static func session(_ pointer: UnsafeMutableRawPointer) -> TLSSession {
         Unmanaged.fromOpaque(pointer).takeUnretainedValue()

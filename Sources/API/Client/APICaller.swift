@@ -5,24 +5,24 @@ import NIOPosix
 import Synchronization
 import TLS
 
-/// Calls an agent's API: for commands, for standalone proxies, and for members that pass a request on. It keeps connections for the next
-/// call, and never sends anything twice.
+/// An HTTP client for an agent's API, used by CLI commands, standalone proxies and members that forward a request. It
+/// pools idle connections and never resends a request.
 public final class APICaller: Sendable {
     public enum Place: Sendable, Hashable {
-        /// `http://host:port` or `https://host:port`.
+        /// A base URL: `http://host:port` or `https://host:port`.
         case url(String)
-        /// The socket of the agent on this machine.
+        /// The path of the local agent's Unix socket.
         case socket(String)
-        /// Over the link to that member.
+        /// A member's API, tunnelled through the peer link to the member with this node number.
         case member(UInt16)
     }
 
     public enum Failure: Error, Sendable, Equatable, CustomStringConvertible {
-        /// Nothing was sent.
+        /// The connection could not be opened, so the request was not sent.
         case unreachable(String)
-        /// Nothing was sent: TLS did not begin.
+        /// The TLS handshake failed, so the request was not sent.
         case untrusted(String)
-        /// The request may have been carried out, as in the next case.
+        /// After a timeout or a lost connection, the server may have executed the request.
         case timedOut
         case lost(String)
 
@@ -38,7 +38,7 @@ public final class APICaller: Sendable {
         var head: HTTPRequestHead
         var body: ByteBuffer
 
-        /// - Parameter headers: those without a value are left out.
+        /// - Parameter headers: The request headers. Those with a nil value are omitted.
         public init(_ method: String, _ path: String, headers: [String: String?], body: ByteBuffer = ByteBuffer()) {
             head = HTTPRequestHead(version: .http1_1, method: HTTPMethod(rawValue: method), uri: path)
             for case (let name, let value?) in headers { head.headers.add(name: name, value: value) }
@@ -47,7 +47,7 @@ public final class APICaller: Sendable {
         }
     }
 
-    /// Adds the handlers of a new connection.
+    /// Installs the channel handlers on a new connection.
     public typealias Setup = @Sendable (any Channel) -> EventLoopFuture<Void>
     public typealias MemberDialler = @Sendable (UInt16, any EventLoop, @escaping Setup) -> EventLoopFuture<any Channel>
 
@@ -56,7 +56,7 @@ public final class APICaller: Sendable {
     private let members: MemberDialler?
     private let connectTimeout: TimeAmount
     private let idle = Mutex<[Place: [any Channel]]>([:])
-    /// For each place.
+    /// The maximum number of idle connections kept per endpoint.
     private static let idleMax = 64
 
     public init(
@@ -71,7 +71,7 @@ public final class APICaller: Sendable {
 
     deinit { for channel in idle.withLock({ Array($0.values.joined()) }) { channel.close(promise: nil) } }
 
-    /// The whole answer.
+    /// Sends a request and buffers the whole response body, up to `bytesMax`.
     public func call(
         _ request: Request, at place: Place, timeout: Duration, bytesMax: Int
     ) async throws(Failure) -> (head: HTTPResponseHead, body: ByteBuffer) {
@@ -81,7 +81,7 @@ public final class APICaller: Sendable {
         }
     }
 
-    /// The body comes as quickly as it is read. If it is dropped, the other side notices.
+    /// Sends a request and streams the response body with backpressure. Dropping the body closes the connection.
     func begin(
         _ request: Request, at place: Place, limit: ExchangeHandler.TimeLimit
     ) async throws(Failure) -> ExchangeHandler.Answer {
@@ -126,7 +126,7 @@ public final class APICaller: Sendable {
                 throw Failure.unreachable("\(text) is no address")
             }
             let tls = url.scheme == "https" ? try (trust ?? APITrust(.system)).context : nil
-            // A certificate is compared with an address by itself.
+            // An IP address is not passed as a server name: TLS checks the certificate against the socket's address.
             let isAddress = host.contains(":") || host.allSatisfy { $0.isNumber || $0 == "." }
             return bootstrap.channelInitializer(Self.setup(tls, name: isAddress ? nil : host))
                 .connect(host: host, port: url.port ?? (tls == nil ? 80 : 443))

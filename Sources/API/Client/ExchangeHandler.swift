@@ -3,7 +3,8 @@ import NIOHTTP1
 import Synchronization
 import TLS
 
-/// One connection of an ``APICaller``: a request and its answer, one after the other. Confined to the channel's event loop.
+/// Runs HTTP request/response exchanges, one at a time, on a connection of an ``APICaller``. Confined to the channel's
+/// event loop.
 final class ExchangeHandler: ChannelInboundHandler {
     typealias InboundIn = HTTPClientResponsePart
     typealias OutboundOut = HTTPClientRequestPart
@@ -19,7 +20,7 @@ final class ExchangeHandler: ChannelInboundHandler {
     struct Exchange: Sendable {
         var request: APICaller.Request
         var limit: TimeLimit
-        /// Called when the connection can take the next one.
+        /// Called when the response is complete and the connection can be reused.
         var done: @Sendable () -> Void
     }
 
@@ -37,7 +38,7 @@ final class ExchangeHandler: ChannelInboundHandler {
     private var state = State.idle
     private var awaitsTLS: Bool
     private var timer: Scheduled<Void>?
-    /// Shorter than the server's, so that no request meets a connection that is being closed.
+    /// Shorter than the server's idle timeout, so that no request is sent on a connection that the server is closing.
     private static let idleTimeout = TimeAmount.seconds(60)
 
     init(awaitsTLS: Bool) { self.awaitsTLS = awaitsTLS }
@@ -108,10 +109,10 @@ final class ExchangeHandler: ChannelInboundHandler {
     }
 }
 
-/// Lets a connection read as quickly as one answer's body is taken.
+/// Pauses and resumes reading from the socket to match the speed at which a response body is consumed.
 final class BodyReader: NIOAsyncSequenceProducerDelegate {
     private let channel: any Channel
-    /// From then on, the connection belongs to another exchange.
+    /// Set when the response has ended. The connection may then serve another request and must be left alone.
     private let isComplete = Atomic(false)
 
     fileprivate init(_ channel: any Channel) { self.channel = channel }

@@ -1,52 +1,54 @@
 import APIModel
 import ClusterCore
 
-/// What the HTTP API changes in the cluster. Any node may be asked; one that does not lead throws
-/// ``AdministrationError/notLeader(_:)`` and the API passes the request on, once.
+/// The administrative operations behind the HTTP API. Any node accepts a request. If the operation needs the leader, a
+/// follower throws ``AdministrationError/notLeader(_:)`` and the API forwards the request, one hop at most.
 public protocol ClusterAdministration: Sendable {
     func addMember(_ request: MemberAddition) async throws(AdministrationError) -> MembershipChange
     /// - Parameter id: the member's `node.id`.
     func removeMember(id: String) async throws(AdministrationError) -> MembershipChange
-    /// Gives a member another role. Returns when the log has committed that; a voter-to-be votes when it has caught up.
+    /// Changes a member's role and returns when the change is committed. A promoted learner votes once it has caught
+    /// up.
     func changeRole(id: String, _ request: RoleChangeRequest) async throws(AdministrationError) -> MembershipChange
-    /// Hands the leadership over, to `request.to` or to the best member. Returns when the new leader is known.
+    /// Transfers leadership to `request.to` or to the best candidate. Returns when the new leader is known.
     func switchover(_ request: SwitchoverRequest) async throws(AdministrationError) -> SwitchoverResult
-    /// Has a member's database replaced by a copy of another member's. Returns when the member has been told.
+    /// Starts replacing a member's database with a copy of another member's. Returns when the member has been notified.
     func rebuild(id: String, _ request: RebuildRequest) async throws(AdministrationError) -> MemberStatus
-    /// Stops automatic repairs in the whole cluster for so many seconds; 0 lets them go on. Never passed on.
+    /// Suspends automatic repairs cluster-wide for the given seconds; 0 resumes them. Never forwarded to the leader.
     func pause(_ request: PauseRequest) async throws(AdministrationError) -> PauseResult
-    /// Restarts this node's database, for another release of MariaDB. Returns when that has begun. Never passed on.
+    /// Restarts this node's database to run another MariaDB release. Returns when the restart has begun. Never
+    /// forwarded to the leader.
     func restartDatabase() async throws(AdministrationError) -> MemberStatus
-    /// Lets this node's database continue although it is in doubt, when there is no other to copy. Never passed on.
+    /// Accepts this node's possibly incomplete database when no other can be copied. Never forwarded to the leader.
     func trustDatabase() async throws(AdministrationError) -> MemberStatus
 
-    /// Gives this node a new certificate, and a new key if the old one was stolen. Never passed on.
+    /// Renews this node's certificate, and its key if that was stolen. Never forwarded to the leader.
     func renewCertificate(_ request: CertificateRenewalRequest) async throws(AdministrationError) -> RenewedCertificate
-    /// Makes this node the cluster by itself, when most hosts are lost. Never passed on.
+    /// Forces a new quorum from this node alone after a majority of hosts is lost. Never forwarded to the leader.
     func recover(_ request: RecoveryRequest) async throws(AdministrationError) -> RecoveryPlan
-    /// Begins to compare the members' rows; ``NodeStatus/verification`` tells how it goes.
+    /// Starts comparing the members' rows. ``NodeStatus/verification`` reports the progress.
     func verify(_ request: VerificationRequest) async throws(AdministrationError) -> VerificationStatus
-    /// Ends a comparison that is under way.
+    /// Cancels the data verification that is in progress.
     func stopVerification() async throws(AdministrationError) -> VerificationStatus
-    /// Brings the data of a running server into the cluster.
+    /// Starts, inspects, finishes or aborts the import of a running server's data into the cluster.
     func importData(_ request: ImportRequest) async throws(AdministrationError) -> ImportStatus
-    /// Makes an account for a command that restores tables.
+    /// Creates a temporary database account for a command that restores tables.
     func makeRestoreAccount(_ request: RestoreAccountRequest) async throws(AdministrationError) -> RestoreAccount
-    /// Begins a copy of this node's database for the backups. Never passed on.
+    /// Starts a full backup of this node's database. Never forwarded to the leader.
     func backUp() async throws(AdministrationError) -> BackupStatus
-    /// Lets this node's site of a bridge try again after an administrator mended what stopped it. Never passed on.
+    /// Resumes this node's bridge site after an administrator fixed the cause of a stop. Never forwarded to the leader.
     func retryBridge(_ request: BridgeRetryRequest) async throws(AdministrationError) -> BridgeRetry
-    /// Replaces the data of this node's site of a bridge by the other site's. Returns when it has begun. Never passed on.
+    /// Starts replacing the data of this node's bridge site with the other site's. Never forwarded to the leader.
     func reloadSite(_ request: SiteReloadRequest) async throws(AdministrationError) -> SiteReloadStatus
     func siteReload() async throws(AdministrationError) -> SiteReloadStatus
-    /// The row at which the applier of this node's site stopped. Never passed on.
+    /// The conflicting row that stopped the applier of this node's site. Never forwarded to the leader.
     func bridgeConflict() async throws(AdministrationError) -> BridgeConflict
-    /// This node's exports of orphans, the oldest first. No request about orphans is passed on.
+    /// This node's exports of orphaned transactions, oldest first. Orphan requests are never forwarded to the leader.
     func orphanExports() async throws(AdministrationError) -> [OrphanExportSummary]
     /// - Parameter first: ``OrphanPage/next`` of the previous page, or 0.
     func orphans(in export: String, from first: Int) async throws(AdministrationError) -> OrphanPage
     /// Writes an export's transactions to the primary, and lets a diverged site rejoin. Returns when that is done.
     func applyOrphans(in export: String, _ request: OrphanRequest) async throws(AdministrationError) -> OrphanReport
-    /// Gives an export's transactions up, and lets a diverged site rejoin. The files are kept.
+    /// Discards an export's orphaned transactions and lets a diverged site rejoin. The files are kept.
     func discardOrphans(in export: String, _ request: OrphanRequest) async throws(AdministrationError) -> OrphanReport
 }

@@ -3,51 +3,51 @@ import ClusterCore
 import MariaDBClient
 import Probes
 
-/// What the HTTP API asks the agent. All of it must answer at once from what the agent knows, but for
-/// ``waitForWrite(gtid:)``.
+/// The node and cluster state that the HTTP API reads. Every method but ``waitForWrite(gtid:)`` must return at once,
+/// from what the agent already knows.
 public protocol ClusterInformation: Sendable {
     func status() async -> NodeStatus
     func cluster() async -> ClusterStatus
     func health() async -> Health
-    /// The newest first, `limit` at the most.
+    /// Up to `limit` recent cluster events, newest first.
     func events(limit: Int) async -> [EventRecord]
-    /// Empty when this node bridges no Galera cluster.
+    /// The health of each Galera node. Empty unless this node is part of a Galera bridge.
     func galeraEndpoints() async -> [EndpointHealth]
 
-    /// What a proxy elsewhere must know; nil when no proxy has a use for this node.
+    /// The routing information for standalone proxies; nil if proxies cannot use this node.
     func route() async -> NodeRoute?
     /// Records which drain a standalone proxy has completed; 0 for none.
     func proxyPolled(_ proxy: UInt32, drained: UInt32) async
 
-    /// What the agent counts and measures, but for the API itself.
+    /// The agent's Prometheus metrics, excluding those of the HTTP API.
     func metrics() async -> [MetricFamily]
 
-    /// What flows, as the members say it, by their `node.id`; of members that do not answer there is nothing.
+    /// The traffic counters that each member reports, keyed by `node.id`. Unreachable members are omitted.
     func traffic() async -> [String: MemberTraffic]
 
     func writeRoute() async -> WriteRoute
-    /// The LSN of a transaction that this node, the leader, has just committed. Nil when it is not known (the transaction
-    /// changed nothing, or its LSN is not at hand); the write succeeded all the same.
+    /// The LSN of a transaction that this node has just committed as leader. Nil if the transaction changed nothing or
+    /// its LSN is unavailable; the write succeeded in either case.
     func waitForWrite(gtid: GTID?) async -> LSN?
-    /// A Snowflake identifier of this node, below 2^63.
+    /// Generates a Snowflake ID, below 2^63, on this node.
     func nextID() async throws -> UInt64
-    /// `count` of them, rising.
+    /// Generates `count` Snowflake IDs in ascending order.
     func nextIDs(_ count: Int) async throws -> [UInt64]
 
-    /// From where `POST /query` can read now.
+    /// The databases that can currently serve `POST /query`.
     func readPlaces() async -> ReadPlaces
-    /// Whether this node leads and no other can have become leader by now.
+    /// Whether this node holds the leader lease, so that no other node can have become leader.
     func holdsLease() async -> Bool
 
-    /// Makes the table of idempotency keys, at the leader, and lets `account` (`user@host`) use it; see
+    /// Creates the table of idempotency keys on the leader and grants `account` (`user@host`) access to it. See
     /// ``IdempotencyStore/creation(account:)``.
     func prepareIdempotency(account: String) async throws
 }
 
-/// Where a write goes now.
+/// Where an HTTP write must be executed: locally, on the leader, or nowhere at present.
 public enum WriteRoute: Sendable {
-    /// This node leads and its database takes writes. The pool's account must not bypass `read_only` (SUPER, READ ONLY
-    /// ADMIN): a write that meets a demotion must fail, not slip through.
+    /// This node is the leader and its database is writable. The pool's account must not bypass `read_only` (SUPER,
+    /// READ ONLY ADMIN): a write that races with a demotion must fail.
     case local(SQLPool)
     case forward(ForwardTarget)
     case unavailable(reason: String, retryAfterSeconds: Int)

@@ -3,12 +3,12 @@ import Logging
 import NIOCore
 import ServiceLifecycle
 
-/// Feeds all open pages of the console: one snapshot a second for all of them, and only if something has changed.
+/// Broadcasts cluster snapshots to all open web console pages, once a second and only if something changed.
 actor ConsoleFeed: Service {
     static let interval = Duration.seconds(1)
-    /// Between two points of the charts. Without open pages, nothing is computed in between.
+    /// The interval between two chart points. With no page open, the feed refreshes only this often.
     static let pointInterval = Duration.seconds(10)
-    /// One hour.
+    /// The charts keep one hour of points.
     static let pointsMax = 360
     static let listenersMax = 500
 
@@ -17,7 +17,7 @@ actor ConsoleFeed: Service {
     private var listeners: [AsyncStream<ByteBuffer>.Continuation] = []
     private var points: [ConsolePoint] = []
     private var pointAt: ContinuousClock.Instant?
-    /// Of the last ten seconds, so that rates do not jump.
+    /// Counter readings from the last ten seconds. Rates are averaged over this window to smooth them.
     private var counters: [ConsoleCounters] = []
     private var last: (snapshot: ConsoleSnapshot, event: ByteBuffer)?
 
@@ -38,7 +38,8 @@ actor ConsoleFeed: Service {
         }
     }
 
-    /// - Returns: the charts and a snapshot of now, then each new snapshot. A slow reader misses some.
+    /// Subscribes a console page to the feed.
+    /// - Returns: The chart history and the current snapshot, then each new snapshot. A slow reader skips some.
     func listen() async throws(Problem) -> (first: ByteBuffer, updates: AsyncStream<ByteBuffer>) {
         guard listeners.count < Self.listenersMax else {
             throw .unavailable(

@@ -1,8 +1,8 @@
 import APIModel
 
-/// How fast things go in the cluster, from counters that were read a few seconds apart.
+/// The cluster's throughput and latency, derived from two counter readings a few seconds apart.
 struct ConsoleRates: Sendable, Equatable, Encodable {
-    /// From one member to another.
+    /// The traffic on the link from one member to another.
     struct Flow: Sendable, Equatable, Encodable {
         var from: String
         var to: String
@@ -19,9 +19,9 @@ struct ConsoleRates: Sendable, Equatable, Encodable {
     }
 
     var commitsPerSecond = 0.0
-    /// How long a commit waits for a majority, on average; nil while none does.
+    /// The average time that a commit waits for the quorum; nil if no commit waited.
     var commitMS: Double?
-    /// By `node.id`; members whose lag is unknown are missing.
+    /// Replication lag keyed by `node.id`. Members whose lag is unknown are omitted.
     var lagSeconds: [String: Double] = [:]
     var flows: [Flow] = []
 
@@ -33,13 +33,13 @@ struct ConsoleRates: Sendable, Equatable, Encodable {
     }
 }
 
-/// Counters of the whole cluster at one moment.
+/// A reading of all members' traffic counters at one instant.
 struct ConsoleCounters: Sendable {
     var at: ContinuousClock.Instant
-    /// By `node.id`.
+    /// Each member's counters, keyed by `node.id`.
     var members: [String: MemberTraffic]
 
-    /// Counters that went back belong to an agent that has started anew. They count as unchanged.
+    /// Computes rates between two readings. A counter that decreased, because its agent restarted, counts as unchanged.
     func rates(since earlier: ConsoleCounters) -> ConsoleRates {
         let seconds = max((at - earlier.at) / .seconds(1), 0.001)
         var rates = ConsoleRates()
@@ -65,7 +65,7 @@ struct ConsoleCounters: Sendable {
         return rates
     }
 
-    /// Two digits are enough to look at. More would make each snapshot differ from the last one.
+    /// Rounds to two significant digits. With more, every snapshot would differ from the last and be sent.
     private static func rounded(_ value: Double) -> Double {
         guard value > 0, value.isFinite else { return 0 }
         var unit = 1.0

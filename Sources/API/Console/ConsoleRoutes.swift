@@ -3,18 +3,19 @@ import Hummingbird
 import NIOCore
 import ServiceLifecycle
 
-/// The web console. Its page is open to everyone and shows nothing by itself; the data need what `GET /status` needs.
+/// The routes of the web console. The static page is public; its data needs the same role as `GET /status`.
 struct ConsoleRoutes {
     let feed: ConsoleFeed
 
-    /// `GET /` and the files that the page loads.
+    /// Registers `GET /` and the static files that the console page loads.
     static func addPage(to router: Router<APIContext>) {
         let files = Self.files
         router.get("/") { _, _ in try answer("index.html", files) }
         router.get("/console/{file}") { _, context in try answer(try context.parameters.require("file"), files) }
     }
 
-    /// `GET /console/events`: an event `history` with the last hour, then a `snapshot` whenever something has changed.
+    /// Registers `GET /console/events`, which streams a `history` event with the last hour and then a `snapshot` event
+    /// on every change.
     func add(to router: RouterGroup<APIContext>) {
         router.get("/console/events") { [feed] _, _ in
             let (first, updates) = try await feed.listen()
@@ -22,7 +23,7 @@ struct ConsoleRoutes {
                 status: .ok, headers: [.contentType: "text/event-stream", .cacheControl: "no-store"],
                 body: ResponseBody { writer in
                     try await writer.write(first)
-                    // The server ends when all requests have ended, and this one would never do so by itself.
+                    // Graceful shutdown waits for all requests, and this event stream would otherwise never end.
                     for await update in updates.cancelOnGracefulShutdown() { try await writer.write(update) }
                     try await writer.finish(nil)
                 })
@@ -34,7 +35,7 @@ struct ConsoleRoutes {
         var content: ByteBuffer
     }
 
-    /// By name. Sources/CConsole has them.
+    /// The console's static files by name, embedded in the executable by the CConsole target.
     static var files: [String: File] {
         var count = 0
         guard let first = wolfscale_console_files(&count) else { return [:] }
@@ -60,7 +61,7 @@ struct ConsoleRoutes {
             body: ResponseBody(byteBuffer: file.content))
     }
 
-    /// Everything comes from this node, and no other page may show this one in a frame.
+    /// Allows the page to load resources only from this node, and forbids other pages to frame it.
     private static let contentSecurityPolicy =
         "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; base-uri 'none'; "
         + "form-action 'none'; frame-ancestors 'none'"

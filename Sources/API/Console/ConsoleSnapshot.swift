@@ -2,15 +2,15 @@ import APIModel
 import Foundation
 import NIOCore
 
-/// All that the console shows of the present: the data of an event `snapshot`.
+/// The current cluster state that the web console shows: the payload of a `snapshot` event.
 struct ConsoleSnapshot: Sendable, Equatable, Encodable {
-    /// The first line of the page.
+    /// The health summary at the top of the console page.
     var summary: String
     var cluster: ClusterStatus
-    /// Of the node that serves the page.
+    /// The status of the node that serves the console page.
     var status: NodeStatus
     var rates: ConsoleRates
-    /// The newest one of the charts.
+    /// The most recent chart point.
     var point: ConsolePoint?
 
     init(cluster: ClusterStatus, status: NodeStatus, rates: ConsoleRates, point: ConsolePoint?) {
@@ -19,7 +19,7 @@ struct ConsoleSnapshot: Sendable, Equatable, Encodable {
         self.status = status
         self.rates = rates
         self.point = point
-        // These change all the time and say nothing new.
+        // Blank out recent contact times and round-trip times: their jitter would make every snapshot differ.
         for index in self.cluster.members.indices {
             if let contact = self.cluster.members[index].lastContactMS, contact < 2_500 {
                 self.cluster.members[index].lastContactMS = 0
@@ -29,15 +29,15 @@ struct ConsoleSnapshot: Sendable, Equatable, Encodable {
     }
 }
 
-/// What the charts show of ten seconds.
+/// One point of the web console's charts, covering ten seconds.
 struct ConsolePoint: Sendable, Equatable, Encodable {
-    /// Seconds since 1970.
+    /// Unix time in seconds.
     var time: Int
     var commitsPerSecond: Double
     var commitMS: Double?
-    /// Of the member that is the furthest behind.
+    /// The highest replication lag of any member.
     var lagSeconds: Double
-    /// On all links together.
+    /// The combined throughput of all peer links.
     var bytesPerSecond: Double
 
     enum CodingKeys: String, CodingKey {
@@ -57,13 +57,13 @@ struct ConsolePoint: Sendable, Equatable, Encodable {
     }
 }
 
-/// One event of `text/event-stream`.
+/// Encodes an event in the `text/event-stream` format.
 enum ServerSentEvent {
     static func encode(_ name: String, _ value: some Encodable) throws -> ByteBuffer {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
         var buffer = ByteBuffer(string: "event: \(name)\ndata: ")
-        // JSON without white space has no line ends.
+        // Compact JSON contains no newline, so it fits on one `data:` line.
         buffer.writeBytes(try encoder.encode(value))
         buffer.writeString("\n\n")
         return buffer

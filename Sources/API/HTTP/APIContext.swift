@@ -3,15 +3,15 @@ import Hummingbird
 import Logging
 import NIOCore
 
-/// What belongs to one request. The peer's address comes from its socket, never from a header.
+/// The per-request state of the HTTP API. The peer's address comes from its socket, never from a header.
 struct APIContext: RequestContext {
     var coreContext: CoreRequestContextStorage
     private(set) var peer: PeerAddress
-    /// The peer's, without its port.
+    /// The peer's IP address.
     let address: String?
-    /// Set once it is known whose request it is.
+    /// The authenticated caller; nil until the access check has passed.
     var principal: Principal?
-    /// Of a caller on this machine.
+    /// The Unix user of a caller on this host.
     private(set) var localUser: LocalUser?
     let channel: any Channel
 
@@ -22,7 +22,7 @@ struct APIContext: RequestContext {
         address = source.channel.remoteAddress?.ipAddress
     }
 
-    /// Asks the kernel who calls, if that is somebody on this machine.
+    /// For a local connection, asks the kernel for the caller's Unix user and refines ``peer`` accordingly.
     mutating func identifyCaller(of request: Request) async {
         let isSocket = channel.localAddress?.pathname != nil
         guard isSocket || peer == .loopback else { return }
@@ -34,7 +34,7 @@ struct APIContext: RequestContext {
             do {
                 if try WebServers.now(knowing: localUser).passOn(as: localUser, closes: closes) { peer = .webServer }
             } catch {
-                // It may be a web server, so it needs a token.
+                // Without the process list, a reverse proxy cannot be ruled out, so the caller needs a token.
                 peer = .elsewhere
             }
         }

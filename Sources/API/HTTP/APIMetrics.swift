@@ -2,7 +2,7 @@ import Hummingbird
 import Probes
 import Synchronization
 
-/// What the HTTP API was asked, how it answered and how long that took.
+/// A middleware that records Prometheus metrics for the HTTP API: request counts, status codes and latencies.
 final class APIMetrics: Sendable {
     private struct Request: Hashable {
         var method: String
@@ -15,14 +15,14 @@ final class APIMetrics: Sendable {
         var inFlight = 0
     }
     private let state = Mutex(State())
-    /// Routes and methods are the API's own; this is against a framework that would make some up.
+    /// Caps the number of time series, in case the framework reports routes or methods that the API does not define.
     private static let seriesMax = 2_000
 
     func began() { state.withLock { $0.inFlight += 1 } }
 
-    /// - Parameter route: as it is written in the router; nil for a path that there is none for.
+    /// - Parameter route: The router's path pattern; nil if no route matched.
     func ended(method: String, route: String?, status: Int, after duration: Duration) {
-        // What is unknown is one series, whatever people ask for.
+        // All unmatched requests share one series, so that clients cannot inflate the label cardinality.
         let request = Request(method: route == nil ? "other" : method, route: route ?? "none", status: status)
         state.withLock { state in
             state.inFlight -= 1

@@ -2,7 +2,7 @@ import Foundation
 import Hummingbird
 
 enum APIResponse {
-    /// JSON with its keys in a fixed order, so that answers can be compared and read.
+    /// A JSON response with sorted keys, so that responses are easy to read and compare.
     static func json(
         _ value: some Encodable, status: HTTPResponse.Status = .ok, headers: HTTPFields = [:]
     ) -> Response {
@@ -15,7 +15,7 @@ enum APIResponse {
             let data = try encoder.encode(value)
             return Response(status: status, headers: headers, body: ResponseBody(byteBuffer: ByteBuffer(bytes: data)))
         } catch {
-            // A NaN is all that can get here.
+            // Only a NaN in the value can make the encoding fail.
             return Response(status: .internalServerError)
         }
     }

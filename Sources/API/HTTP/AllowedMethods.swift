@@ -1,22 +1,22 @@
 import Hummingbird
 import Synchronization
 
-/// Which methods there are for a path, so that the wrong one is told from a path that there is not.
+/// The HTTP methods that each path supports, to tell 405 Method Not Allowed from 404 Not Found.
 final class AllowedMethods: Sendable {
     private struct Known {
-        /// A capture as `{id}` is nil: it stands for any segment.
+        /// The path's segments. A parameter such as `{id}` is nil and matches any segment.
         var segments: [String?]
         var methods: Set<String>
     }
 
     private let routes = Mutex<[Known]>([])
 
-    /// To be called when all routes have been added.
+    /// Records the router's routes. Call this after all routes have been added.
     func learn(from router: Router<APIContext>) {
         var methods: [String: Set<String>] = [:]
         for route in router.routes {
             methods["\(route.path)", default: []].insert(route.method.rawValue)
-            // The router makes these when it is complete.
+            // The router generates HEAD routes only later, when its responder is built.
             if route.method == .get { methods["\(route.path)", default: []].insert("HEAD") }
         }
         let known = methods.map { path, methods in
@@ -25,7 +25,7 @@ final class AllowedMethods: Sendable {
         routes.withLock { $0 = known }
     }
 
-    /// - Returns: sorted; empty when there is no such path.
+    /// - Returns: The path's HTTP methods, sorted; empty if no route has this path.
     func methods(for path: String) -> [String] {
         let segments = Self.segments(path)
         let found = routes.withLock { routes in

@@ -1,6 +1,6 @@
 import Synchronization
 
-/// How many bytes of request bodies, and how many changes, may be in memory at once, over all connections.
+/// Limits the number of requests in flight and the total bytes of their buffered bodies, across all connections.
 final class BodyBudget: Sendable {
     private struct State {
         var bytes = 0
@@ -15,7 +15,8 @@ final class BodyBudget: Sendable {
         self.requestsMax = requestsMax
     }
 
-    /// One change in hand and the bytes of its body so far. Give it back with ``BodyBudget/end(_:)``.
+    /// One request's share of the budget: its slot and the body bytes read so far. Release it with
+    /// ``BodyBudget/end(_:)``.
     struct Reservation: ~Copyable {
         fileprivate var bytes = 0
     }

@@ -1,14 +1,14 @@
 import Hummingbird
 import NIOCore
 
-/// What every change has in common: its body is bounded, and one that must go to the leader is passed on.
+/// Buffers JSON request bodies within the size and memory limits, and holds the forwarder for requests that need the
+/// leader.
 struct ChangeIntake: Sendable {
     let bodyBytesMax: Int
     let budget: BodyBudget
     let forwarder: LeaderForwarder
 
-    /// Reads the body and hands it to `handle`, counted against the budget until `handle` returns.
-    /// - Parameter needsBody: whether there must be one.
+    /// Reads the body and passes it to `handle`. The body counts against the memory budget until `handle` returns.
     func receive(
         _ request: Request, needsBody: Bool, _ handle: (ByteBuffer) async throws -> Response
     ) async throws -> Response {
@@ -41,7 +41,7 @@ struct ChangeIntake: Sendable {
         Problem(.tooLarge, status: 413, "A body has \(bodyBytesMax) bytes at the most.")
     }
 
-    /// A web page can send other types to this machine without asking the browser's user; JSON it cannot.
+    /// Guards against CSRF: a browser sends other content types across origins without a preflight, but not JSON.
     private static func checkType(_ request: Request) throws(Problem) {
         let type = request.headers[.contentType] ?? ""
         let essence = type.prefix { $0 != ";" }.trimmingSuffix(while: { $0 == " " }).lowercased()

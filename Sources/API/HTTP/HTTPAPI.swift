@@ -6,7 +6,7 @@ import Logging
 import NIOCore
 import ServiceLifecycle
 
-/// The HTTP API as a service: it listens until it is asked to shut down, then answers what it has in hand and ends.
+/// The HTTP API server. On graceful shutdown it finishes the requests in flight and then returns.
 public struct HTTPAPI: Service, CustomStringConvertible {
     private let configuration: HTTPAPIConfiguration
     private let cluster: any ClusterInformation
@@ -15,12 +15,11 @@ public struct HTTPAPI: Service, CustomStringConvertible {
     private let logger: Logger
     private let onListening: @Sendable (_ port: Int) async -> Void
     private let consoleFeed: ConsoleFeed
-    /// Whoever logs the service shows none of its secrets.
+    /// Only the listen address, so that logging the service reveals no secrets.
     public var description: String { "the HTTP API at \(configuration.host):\(configuration.port)" }
 
-    /// - Parameters:
-    ///   - group: where connections live; not the loop of the replication.
-    ///   - onListening: called once, with the port that was bound.
+    /// - Parameter group: The event loops for HTTP connections. Must not be the replication loop.
+    /// - Parameter onListening: Called once, with the port that was bound.
     public init(
         _ configuration: HTTPAPIConfiguration, cluster: any ClusterInformation,
         administration: any ClusterAdministration, group: any EventLoopGroup, logger: Logger,
@@ -122,7 +121,7 @@ public struct HTTPAPI: Service, CustomStringConvertible {
     }
 }
 
-/// Why the API cannot run.
+/// A failure to start the HTTP API's listener.
 public struct HTTPAPIError: Error, Sendable, CustomStringConvertible {
     public let description: String
 

@@ -2,46 +2,47 @@ import TLS
 
 /// The HTTP API's settings, from the configuration's section `[api]`.
 public struct HTTPAPIConfiguration: Sendable {
-    /// `api.bind_address`, in two parts. Port 0 takes a free one.
+    /// The host and port of `api.bind_address`. Port 0 picks a free port.
     public var host: String
     public var port: Int
-    /// A socket file for the commands of root and of the agent's user, and for what comes over the members' links.
+    /// The path of the Unix socket for commands of root and the agent's user, and for requests tunnelled over peer
+    /// links.
     public var socket: String?
-    /// Opens a connection to a member's socket.
+    /// Opens a connection to another member's API through the peer link.
     public var members: APICaller.MemberDialler?
-    /// To the leader.
+    /// The timeout for connecting to the leader when forwarding a request.
     var connectTimeout = Duration.seconds(2)
-    /// From `api.token_file`; its bearer may do everything.
+    /// The secret in `api.token_file`, which grants the admin role.
     public var token: APIToken?
-    /// Those that were made with `wolfscale token create`.
+    /// The tokens issued by `wolfscale token create`.
     public var tokens = TokenDirectory()
-    /// Nil for plain HTTP.
+    /// The listener's TLS certificate; nil for plain HTTP.
     public var security: ServerCertificate?
-    /// Whom this node believes when it passes a request on by `https`.
+    /// The CAs that this node trusts when it forwards a request over HTTPS.
     public var trust: APITrust?
-    /// `api.rate_limit_per_second`, of each token or address; 0 for no limit.
+    /// `api.rate_limit_per_second`, applied per token or IP address; 0 disables the limit.
     public var requestsPerSecond = 0
-    /// `api.loopback_role`: what callers on this machine may do without a token; nil: nothing.
+    /// `api.loopback_role`: the role of local callers that send no token; nil denies them everything.
     public var loopbackRole: APIRole?
-    /// What the members share; a request that carries it was accepted by another member.
+    /// The secret that all members share. A request that carries it was authorized by another member.
     public var clusterSecret: APIToken?
-    /// How requests of members are known; nil: by the secret alone.
+    /// Signs and verifies forwarded requests. If nil, only the shared cluster secret authenticates them.
     public var passes: MemberPasses?
     /// This node's `node.id`.
     public var nodeID: String
-    /// `api.write_timeout_ms`
+    /// `api.write_timeout_ms`: how long a client waits for a write to be confirmed.
     public var writeTimeout: Duration
     /// How long an administrative request may take.
     public var administrationTimeout: Duration
     /// The largest body of one request.
     public var bodyBytesMax: Int
-    /// All bodies in memory at once.
+    /// The limit on the total size of all buffered request bodies.
     public var bodyBytesTotalMax: Int
-    /// Changes in hand at once.
+    /// The limit on writes, queries and administrative requests in flight.
     public var requestsMax: Int
     public var connectionsMax: Int
     public var data = HTTPDataConfiguration()
-    /// Gets a line for each act of administration, and for refused requests, for the history.
+    /// Records a line in the node's history for each administrative request, and for denied requests.
     public var journal: @Sendable (String) -> Void = { _ in }
 
     public init(

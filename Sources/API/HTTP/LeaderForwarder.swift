@@ -5,19 +5,19 @@ import Hummingbird
 import NIOCore
 import NIOHTTP1
 
-/// Passes a request on to the leader's API and its answer back, once: the leader does not pass it on again.
+/// Forwards a request to the leader's API and relays the response. A request is forwarded at most once.
 struct LeaderForwarder: Sendable {
     static let answerBytesMax = 1 << 20
-    /// The leader gives up first, and its answer must still arrive.
+    /// Added to the forwarding timeout, so that the leader times out first and its response still arrives.
     static let margin = Duration.seconds(2)
 
-    /// Of a request, what concerns the leader too.
+    /// The request headers that are copied to the leader.
     static let passedOn: [HTTPField.Name] = [.contentType, .accept, .idempotencyKey, .requestID]
-    /// Of the answer, what concerns the client.
+    /// The response headers that are copied back to the client.
     private static let passedBack: [HTTPField.Name] = [.contentType, .retryAfter, .idempotentReplayed]
 
     let caller: APICaller
-    /// This node's name, for the leader's log.
+    /// This node's name, which the leader logs as the origin of a forwarded request.
     let nodeID: String
     var passes: MemberPasses?
 
@@ -30,7 +30,7 @@ struct LeaderForwarder: Sendable {
                 outgoing, at: place(of: target), timeout: timeout + Self.margin, bytesMax: Self.answerBytesMax)
             return Self.response(answer.head, ResponseBody(byteBuffer: answer.body))
         } catch {
-            // Whether the request can have reached the leader decides what the client may do.
+            // The client may safely retry only if the request cannot have reached the leader.
             switch error {
             case .unreachable, .untrusted:
                 throw .unavailable(
@@ -44,7 +44,7 @@ struct LeaderForwarder: Sendable {
         }
     }
 
-    /// Passes a query on, and its answer back as it comes. When the client goes, the leader notices.
+    /// Forwards a query and streams the response back. If the client disconnects, so does the connection to the leader.
     func forwardQuery(
         _ request: Request, body: ByteBuffer, to target: ForwardTarget, timeout: Duration
     ) async throws(Problem) -> Response {
@@ -59,7 +59,7 @@ struct LeaderForwarder: Sendable {
         }
     }
 
-    /// The members' own link, unless the leader runs a release that takes no requests there.
+    /// Prefers the peer link. Falls back to the leader's URL if its release accepts no API requests on the link.
     private func place(of target: ForwardTarget) -> APICaller.Place {
         guard let member = target.member, passes?.isLinked(member) == true else { return .url(target.baseURL) }
         return .member(member)
@@ -82,7 +82,8 @@ struct LeaderForwarder: Sendable {
         return APICaller.Request(request.method.rawValue, request.head.path ?? "/", headers: headers, body: body)
     }
 
-    /// By what the leader knows that a member asks. A node that has just started hears of the leader's key within half a second.
+    /// The header that authenticates this member to the leader. Waits for the leader's key, which a node receives
+    /// within half a second of starting.
     private func identification(
         for request: Request, to target: ForwardTarget
     ) async throws(Problem) -> (HTTPField.Name, String) {

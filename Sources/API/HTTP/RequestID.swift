@@ -2,11 +2,11 @@ import HTTPTypes
 import Hummingbird
 import Logging
 
-/// One name for a request in the client's log, this node's and the leader's: taken over when it is sane, made when not.
+/// The `X-Request-Id` that correlates a request in the logs of the client, this node and the leader.
 enum RequestName {
     static let lengthMax = 64
 
-    /// 1 to 64 letters, digits, hyphens, underscores, dots, colons.
+    /// Whether a client's request ID is usable: 1 to 64 letters, digits, hyphens, underscores, dots or colons.
     static func isSane(_ text: String) -> Bool {
         (1...lengthMax).contains(text.utf8.count)
             && text.utf8.allSatisfy { byte in
@@ -25,7 +25,8 @@ enum RequestName {
     }
 }
 
-/// Puts the request's name into its headers, so that it is passed on with them, into the log's lines and into the answer.
+/// Adopts a valid `X-Request-Id` or generates one, and adds it to the request (for forwarding), the log and the
+/// response.
 struct RequestNameMiddleware: RouterMiddleware {
     typealias Context = APIContext
 
@@ -38,7 +39,7 @@ struct RequestNameMiddleware: RouterMiddleware {
         var head = request.head
         head.headerFields[.requestID] = name
         context.logger[metadataKey: "request_id"] = "\(name)"
-        // The framework's own number would be a second one.
+        // Drop Hummingbird's own request ID, so that log lines carry only one.
         context.logger[metadataKey: "hb.request.id"] = nil
         var response = try await next(Request(head: head, body: request.body), context)
         response.headers[.requestID] = name

@@ -1,6 +1,6 @@
-/// Why a text is not JSON, or not within bounds.
+/// A JSON syntax error, or an exceeded parser limit.
 struct JSONError: Error, Sendable, Hashable, CustomStringConvertible {
-    /// In bytes from the start.
+    /// The byte offset of the error in the JSON text.
     var offset: Int
     var reason: String
     var description: String { "\(reason) at byte \(offset)" }
@@ -35,7 +35,7 @@ struct JSONParser {
         while let byte = next, byte == 0x20 || byte == 0x0A || byte == 0x0D || byte == 0x09 { offset += 1 }
     }
 
-    /// Skips blanks, then takes `byte` if it comes next.
+    /// Skips whitespace, then consumes `byte` if it comes next.
     private mutating func take(_ byte: Character) -> Bool {
         skipBlanks()
         guard next == byte.asciiValue else { return false }
@@ -151,7 +151,7 @@ struct JSONParser {
         }
     }
 
-    /// What follows a backslash.
+    /// Parses the escape sequence after a backslash in a string.
     private mutating func escaped() throws(JSONError) -> Unicode.Scalar {
         guard let byte = next else { throw error("the string has no end") }
         offset += 1

@@ -2,14 +2,14 @@
 enum JSONValue: Sendable, Hashable {
     case null
     case bool(Bool)
-    /// As written, valid by JSON's grammar.
+    /// A valid JSON number, with its digits exactly as written.
     case number(String)
     case string(String)
     case array([JSONValue])
-    /// In the order of the text; names are unique.
+    /// An object's members in source order. Their names are unique.
     case object([JSONMember])
 
-    /// Reads a request's body.
+    /// Parses a request body, reporting invalid JSON as 400 Bad Request.
     init(body: [UInt8]) throws(Problem) {
         do {
             self = try JSONParser.parse(body)
@@ -18,7 +18,7 @@ enum JSONValue: Sendable, Hashable {
         }
     }
 
-    /// What it is, for an error message.
+    /// The name of the value's JSON type, for error messages.
     var kindName: String {
         switch self {
         case .null: "null"
@@ -30,7 +30,7 @@ enum JSONValue: Sendable, Hashable {
         }
     }
 
-    /// The same value with each object's members in the order of their names: two texts that mean the same become one.
+    /// The value with every object's members sorted by name, so that equivalent JSON texts compare equal.
     var canonical: JSONValue {
         switch self {
         case .null, .bool, .number, .string: self
@@ -42,7 +42,7 @@ enum JSONValue: Sendable, Hashable {
         }
     }
 
-    /// Compact JSON text of the same value.
+    /// The value serialized as compact JSON.
     var text: String {
         var text = ""
         write(to: &text)

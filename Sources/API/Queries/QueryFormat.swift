@@ -1,11 +1,12 @@
 import MariaDBClient
 import NIOCore
 
-/// The frame around the rows.
+/// The format of a query response: one JSON document, or NDJSON.
 enum QueryFormat: Sendable {
-    /// `{"columns":[…],"gtid":"…","rows":[[…],…],"truncated":false}`
+    /// One JSON document: `{"columns":[…],"gtid":"…","rows":[[…],…],"truncated":false}`.
     case json
-    /// A line with the columns, a line for each row, and a last line `{"rows":2,"truncated":false}` or `{"error":{…}}`.
+    /// NDJSON: a line with the columns, a line per row, and a last line `{"rows":2,"truncated":false}` or
+    /// `{"error":{…}}`.
     case lines
 
     var contentType: String {
@@ -15,7 +16,7 @@ enum QueryFormat: Sendable {
         }
     }
 
-    /// - Parameter accept: the header; NDJSON only for who asks for it.
+    /// - Parameter accept: The `Accept` header. NDJSON is chosen only if the header lists it.
     init(accept: String?) {
         let types = (accept ?? "").split(separator: ",").map { part in
             part.prefix { $0 != ";" }.filter { $0 != " " }.lowercased()

@@ -3,11 +3,11 @@ import ClusterCore
 import MariaDBClient
 import Statements
 
-/// From where this node can read now.
+/// The databases that can currently serve a query received by this node.
 public struct ReadPlaces: Sendable {
-    /// This node's database; nil when it is not fit: not running, or further behind than `proxy.max_staleness_seconds`.
+    /// This node's database; nil if it is not running or lags by more than `proxy.max_staleness_seconds`.
     public var here: SQLPool?
-    /// Whether `here` is the leader's.
+    /// Whether this node is the leader.
     public var leads: Bool
     /// The leader's API, when that is another node.
     public var leader: ForwardTarget?
@@ -22,9 +22,9 @@ public struct ReadPlaces: Sendable {
     }
 }
 
-/// Where one query goes: the proxy's rules, for a request instead of a session. Pure.
+/// The decision where to run an HTTP query. It applies the proxy's routing rules to a request instead of a session.
 enum QueryPlace: Hashable {
-    /// At this node's database, which must have reached `waitingFor`; else at the leader's.
+    /// Run on this node's database once it has reached `waitingFor`, or on the leader if it does not in time.
     case here(waitingFor: GTIDPosition?)
     case leader
     case nowhere
@@ -38,7 +38,7 @@ enum QueryPlace: Hashable {
     }
 
     init(_ route: StatementRoute, _ consistency: ReadConsistency, after: GTIDPosition, _ offer: Offer) {
-        // The leader's database has everything that was ever confirmed.
+        // The leader's database has every acknowledged write, so a query need not wait there.
         if offer.leadsHere, offer.isReadableHere {
             self = .here(waitingFor: nil)
             return

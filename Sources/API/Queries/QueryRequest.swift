@@ -4,11 +4,11 @@ import Statements
 
 /// The body of `POST /query`.
 struct QueryRequest: Sendable {
-    /// How JSON columns are written.
+    /// How the values of JSON columns are encoded in a query response.
     enum JSONColumns: String, CaseIterable, Sendable {
-        /// As strings that hold JSON.
+        /// A JSON column is returned as a string that contains the JSON text.
         case text
-        /// As values; as strings where the column's text is not strict JSON (two members of one name).
+        /// A JSON column is embedded as a value, or as a string if it is not strict JSON (duplicate member names).
         case nested
     }
 
@@ -16,20 +16,20 @@ struct QueryRequest: Sendable {
 
     let statement: ReadStatement
     let parameters: [SQLValue]
-    /// Nil for the node's own.
+    /// The requested read consistency; nil for the node's default.
     var consistency: ReadConsistency?
-    /// What the answer must hold at least; empty for nothing.
+    /// The GTID position that the result must include; empty for no requirement.
     var after: GTIDPosition
     /// The default schema; nil for `database.database`.
     var schema: Identifier?
-    /// Nil for as long as the node allows.
+    /// The query's timeout; nil for the node's limit.
     var timeoutMS: UInt64?
-    /// Rows beyond it are left out, and the answer says so.
+    /// The row limit. Further rows are omitted, and the response is marked as truncated.
     var rowsMax: UInt64?
     var bigIntegers: BigIntegers?
     var jsonColumns: JSONColumns
 
-    /// Who names a state must get it, also at a node that usually answers from any.
+    /// The effective consistency. A query with an `after` position is causal even if the node's default is eventual.
     func consistency(usually usual: ReadConsistency) -> ReadConsistency {
         consistency ?? (usual == .eventual && !after.isEmpty ? .causal : usual)
     }

@@ -4,18 +4,18 @@ import MariaDBClient
 import NIOCore
 import Statements
 
-/// Executes one query on a session's thread and writes its answer into the pipe.
+/// Executes one query on a SQL session's thread and writes the encoded response into a ``RowPipe``.
 struct QueryRun: Sendable {
-    /// Pieces are sent when they have grown to this.
+    /// The size at which buffered rows are sent as a chunk.
     private static let pieceBytes = 32 << 10
-    /// Rows beyond `max_rows` are read up to this number, so that the session can be used again; then the connection is cut.
-    /// (`sql_select_limit` leaves one, but for statements with a LIMIT of their own.)
+    /// Up to this many rows beyond `max_rows` are drained to keep the session reusable; with more, the connection is
+    /// closed. `sql_select_limit` leaves one extra row, unless the statement has its own LIMIT.
     private static let rowsSkippedMax = 1_000
 
     let request: QueryRequest
     let encoder: SharedEncoder
     let format: QueryFormat
-    /// What the database must have reached first.
+    /// The GTID position that the database must reach before the query runs.
     let waitingFor: GTIDPosition?
     let waitAtMost: Duration
     let timeout: Duration
@@ -50,12 +50,12 @@ struct QueryRun: Sendable {
     }
 
     private func end(_ session: SQLSession, _ bytes: ByteBuffer, _ end: RowPipe.End) {
-        // Whoever stops the query does so by the connection's number, perhaps only now.
+        // A KILL QUERY for a cancelled query may still be in flight, and must not hit the session's next query.
         if pipe.finish(bytes, end) { session.discard() }
     }
 
     private func rollBack(_ session: SQLSession) {
-        // There is no way back to no schema.
+        // `USE` cannot be undone, so a session that should have no default schema is discarded.
         if request.schema != nil, session.configuration.database == nil { session.discard() }
         guard !session.isLost, session.isInTransaction else { return }
         do throws(SQLError) { try session.query("ROLLBACK") } catch { session.discard() }
@@ -73,7 +73,7 @@ struct QueryRun: Sendable {
         }
     }
 
-    /// What a query has written so far.
+    /// Runs the statement and buffers its encoded rows until they fill a chunk.
     private struct Writer {
         let run: QueryRun
         var bytes = ByteBuffer()
@@ -86,7 +86,8 @@ struct QueryRun: Sendable {
             encoder = RowEncoder(bigIntegers: run.encoder.bigIntegers, jsonColumns: run.encoder.jsonColumns)
         }
 
-        /// NDJSON keeps its whole lines; what was not sent of a JSON answer is of no use.
+        /// The buffered bytes still worth sending after an error: complete NDJSON lines, but no part of a JSON
+        /// document.
         var bytesAfterFailure: ByteBuffer { hasSent && run.format == .lines ? bytes : ByteBuffer() }
 
         mutating func run(_ session: SQLSession) throws(Stop) {
@@ -129,12 +130,12 @@ struct QueryRun: Sendable {
             }
         }
 
-        /// Waits for the position, and begins a transaction that only reads.
-        /// - Returns: a position that holds all that the transaction sees.
+        /// Waits for the required GTID position, and starts a read-only transaction.
+        /// - Returns: A GTID position that covers everything the transaction sees.
         private func prepare(_ session: SQLSession) throws(Stop) -> String {
             let answer: SQLResult
             do throws(SQLError) {
-                // First of all: the session still has those of the query before.
+                // Set the limits first: the pooled session still has the previous query's.
                 let left = max(0.001, run.deadline.timeIntervalSinceNow)
                 let most = run.request.rowsMax.map { String($0 + 1) } ?? "DEFAULT"
                 try session.query("SET SESSION max_statement_time = \(left), sql_select_limit = \(most)")
@@ -175,7 +176,7 @@ struct QueryRun: Sendable {
 }
 
 extension Problem {
-    /// What a failed query means: nothing was changed, whatever happened.
+    /// Maps the SQL error of a failed query to an HTTP problem. A query changes nothing, so no outcome is unknown.
     init(reading error: SQLError) {
         switch error.kind {
         case .server where error.errno == 1792:

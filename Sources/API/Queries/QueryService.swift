@@ -5,9 +5,9 @@ import MariaDBClient
 import NIOCore
 import Statements
 
-/// `POST /query` behind the route: finds the place, runs the query there, and hands its answer over piece by piece.
+/// Routes a query to the local database or to the leader, and starts it if it runs locally.
 public struct QueryService: Sendable {
-    /// The largest row that is read from a database; a session holds one at a time.
+    /// The maximum size of a result row. A session buffers one row at a time.
     public static let rowBytesMax = 32 << 20
 
     let cluster: any ClusterInformation
@@ -18,7 +18,7 @@ public struct QueryService: Sendable {
         case forward(ForwardTarget)
     }
 
-    /// - Parameter wasForwarded: whether another member has sent it here: then it goes no further.
+    /// - Parameter wasForwarded: Whether another member forwarded the query. If so, it is not forwarded again.
     func answer(
         _ request: QueryRequest, _ format: QueryFormat, integers: BigIntegers, wasForwarded: Bool,
         onRunning: @Sendable (RunningQuery) -> Void

@@ -1,9 +1,9 @@
 import Statements
 
-/// One statement that only reads, as far as its text tells; the server makes sure of it (START TRANSACTION READ ONLY).
+/// A single statement that is read-only judging by its text. The server enforces this with START TRANSACTION READ ONLY.
 struct ReadStatement: Sendable, Hashable {
     let sql: String
-    /// Where the proxy would send it.
+    /// Where the SQL proxy would route this statement.
     let route: StatementRoute
 
     init(_ sql: String, parameterCount: Int) throws(Problem) {
@@ -17,8 +17,8 @@ struct ReadStatement: Sendable, Hashable {
         route = text.summary.route
     }
 
-    /// Why `sql` may not be executed by `POST /query`; nil when it may.
-    /// - Parameter dialect: the session's, on which it depends where a string ends.
+    /// Why `POST /query` rejects `sql`; nil if it is allowed.
+    /// - Parameter dialect: The session's SQL dialect, which determines where string literals end.
     static func refusal(_ sql: String, dialect: SQLDialect) -> String? {
         let text = SQLText(sql, dialect: dialect)
         guard let verb = text.firstWord else { return "The field 'sql' holds no statement." }

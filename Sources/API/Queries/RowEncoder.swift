@@ -2,12 +2,12 @@ import Foundation
 import MariaDBClient
 import NIOCore
 
-/// Writes rows as JSON arrays, each value exactly.
+/// Encodes result rows as JSON arrays, without loss of precision.
 struct RowEncoder {
     var bigIntegers: BigIntegers
     var jsonColumns: QueryRequest.JSONColumns
 
-    /// `[{"name":"id","type":"BIGINT"},…]`
+    /// Encodes the column descriptions: `[{"name":"id","type":"BIGINT"},…]`.
     static func encode(_ columns: [SQLColumn], to bytes: inout ByteBuffer) {
         let described = JSONValue.array(
             columns.map { column in
@@ -41,7 +41,7 @@ struct RowEncoder {
         case .bits:
             let number = row.withBytes(index) { $0.suffix(8).reduce(UInt64(0)) { $0 << 8 | UInt64($1) } }
             integer(String(number), isLong: true, to: &bytes)
-        // Swift prints the shortest digits that give the same number again.
+        // Swift prints the shortest digits that round-trip to the same floating-point value.
         case .float: bytes.writeString("\(row.float(index))")
         case .double: bytes.writeString("\(row.double(index))")
         case .decimal, .time, .text: row.withBytes(index) { RowEncoder.string($0, to: &bytes) }
@@ -54,7 +54,8 @@ struct RowEncoder {
         }
     }
 
-    /// Of a column of 64 bits every value is a string if any shall be, so that a column has one type.
+    /// In string mode, every value of a 64-bit column is quoted, even a small one, so that the column has one JSON
+    /// type.
     private func integer(_ digits: String, isLong: Bool, to bytes: inout ByteBuffer) {
         bytes.writeString(isLong && bigIntegers == .string ? "\"\(digits)\"" : digits)
     }
@@ -68,7 +69,7 @@ struct RowEncoder {
         }
     }
 
-    /// Bytes that are not UTF-8 are replaced; the server sends none in utf8mb4.
+    /// Writes a JSON string. Invalid UTF-8 is replaced, though the server sends none in utf8mb4.
     private static func string(_ source: UnsafeRawBufferPointer, to bytes: inout ByteBuffer) {
         bytes.writeInteger(UInt8(ascii: "\""))
         let needsCare = source.contains {
@@ -86,6 +87,6 @@ struct RowEncoder {
 }
 
 extension SQLColumn {
-    /// Whether its values are bytes, which JSON can't hold otherwise.
+    /// Whether the column holds binary values, which are encoded as base64 in JSON.
     var isBase64: Bool { kind == .binary || kind == .geometry }
 }

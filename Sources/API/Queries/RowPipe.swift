@@ -1,21 +1,21 @@
 import Foundation
 import NIOCore
 
-/// The way of an answer from a session's thread to the task that sends it. The thread waits while `bytesMax` lie unread, so the
-/// server waits, and memory stays bounded whatever the result's size.
+/// A bounded buffer between the SQL thread that produces a query response and the task that sends it. The thread blocks
+/// while `bytesMax` are unread, which applies backpressure to the server and bounds memory for any result size.
 ///
 /// Unchecked: all state is guarded by `condition`.
 final class RowPipe: @unchecked Sendable {
     enum End: Sendable {
         case complete
         case failed(Problem)
-        /// The database has not reached the wanted position in time; nothing was read.
+        /// The database did not reach the required GTID position in time, so the query was not run.
         case behind
     }
 
     struct Piece: Sendable {
         var bytes: ByteBuffer
-        /// With the last piece.
+        /// How the query ended. Set only on the last chunk.
         var end: End?
     }
 
@@ -26,15 +26,15 @@ final class RowPipe: @unchecked Sendable {
     private var end: End?
     private var reader: CheckedContinuation<Void, Never>?
     private var isAbandoned = false
-    /// The connection on which the query runs.
+    /// MariaDB's ID of the connection on which the query runs, for KILL QUERY.
     private var connection: UInt?
 
     init(bytesMax: Int = 256 << 10) { self.bytesMax = bytesMax }
 
-    // MARK: The thread's side
+    // MARK: Producing, on the SQL thread
 
-    /// - Parameter connection: the server's number of the connection on which the query is about to run.
-    /// - Returns: false when nobody waits for it.
+    /// Records MariaDB's ID of the connection on which the query is about to run.
+    /// - Returns: False if the query has already been cancelled.
     func begin(_ connection: UInt) -> Bool {
         condition.withLock {
             if !isAbandoned { self.connection = connection }
@@ -44,7 +44,7 @@ final class RowPipe: @unchecked Sendable {
 
     enum Taken { case yes, abandoned, late }
 
-    /// Waits until there is room.
+    /// Appends a chunk, blocking until the buffer has room or `deadline` passes.
     func write(_ bytes: ByteBuffer, until deadline: Date) -> Taken {
         condition.lock()
         while bytesUnread >= bytesMax, !isAbandoned {
@@ -60,8 +60,8 @@ final class RowPipe: @unchecked Sendable {
         return .yes
     }
 
-    /// The last bytes, for which there is always room, and how it ended.
-    /// - Returns: whether somebody asked to stop the query meanwhile: then the connection must not be used again.
+    /// Appends the final bytes without blocking, and records how the query ended.
+    /// - Returns: Whether the query was cancelled, in which case its connection must not be reused.
     @discardableResult
     func finish(_ bytes: ByteBuffer, _ end: End) -> Bool {
         condition.lock()
@@ -73,7 +73,7 @@ final class RowPipe: @unchecked Sendable {
         return wasAbandoned
     }
 
-    /// With the lock held.
+    /// Releases the lock, which the caller must hold, and resumes a waiting reader.
     private func wakeAndUnlock() {
         let waiting = reader
         reader = nil
@@ -81,9 +81,9 @@ final class RowPipe: @unchecked Sendable {
         waiting?.resume()
     }
 
-    // MARK: The reader's side
+    // MARK: Consuming, in the HTTP task
 
-    /// The next piece; the last one has an end. One reader only.
+    /// Waits for the next chunk of the response. Only one task may read.
     func next() async -> Piece {
         while true {
             if let piece = take() { return piece }
@@ -111,8 +111,8 @@ final class RowPipe: @unchecked Sendable {
         }
     }
 
-    /// Nobody wants the rest; `reason` is what the reader is told.
-    /// - Returns: the connection on which the query runs, to be stopped there; nil when none does.
+    /// Cancels the response and drops buffered chunks. The reader receives `reason`.
+    /// - Returns: The ID of the connection whose query must be killed; nil if the query is not running.
     func abandon(_ reason: Problem = RowPipe.gone) -> UInt? {
         condition.lock()
         let running = end == nil && !isAbandoned ? connection : nil

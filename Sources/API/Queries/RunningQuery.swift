@@ -4,12 +4,12 @@ import MariaDBClient
 import NIOCore
 import Synchronization
 
-/// A query that a thread executes, seen by those who wait for it.
+/// A handle for reading or cancelling a query that runs on a SQL pool thread.
 final class RunningQuery: Sendable {
     let format: QueryFormat
     private let pipe = RowPipe()
     private let pool: SQLPool
-    /// Beyond the query's own time: for the thread to say so.
+    /// Added to the query's timeout, so that the SQL thread can report the timeout first.
     private static let margin = Duration.seconds(1)
     private let patience: Duration
     private let held = Mutex<RowPipe.Piece?>(nil)
@@ -30,7 +30,7 @@ final class RunningQuery: Sendable {
         do throws(SQLError) { try pool.enqueue { run.execute($0) } } catch { throw Problem(error) }
     }
 
-    /// The first piece: what comes after it is asked for with ``next()``, which begins with this one.
+    /// Waits for the first chunk without consuming it: ``next()`` returns the same chunk again.
     func first() async -> RowPipe.Piece {
         let piece = await withTaskGroup(of: Void.self) { group in
             group.addTask {
@@ -54,10 +54,10 @@ final class RunningQuery: Sendable {
         return await pipe.next()
     }
 
-    /// The client has gone, or the answer is of no use: the server is told to stop.
+    /// Kills the query on the server, because the client disconnected or the result is no longer needed.
     func stop() { kill(pipe.abandon()) }
 
-    /// Nothing waits for its commit on that connection, so that KILL does no harm.
+    /// KILL QUERY is safe here, because a read-only connection has no commit waiting for the quorum.
     private func kill(_ connection: UInt?) {
         if let connection { pool.killQuery(connection) }
     }

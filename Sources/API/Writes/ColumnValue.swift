@@ -8,10 +8,9 @@ struct ColumnValue: Sendable, Hashable {
 }
 
 extension SQLValue {
-    /// The value to bind for a JSON value:
-    /// booleans as 1 and 0; integers as integers, exact; other plain numbers as DECIMAL, exact; numbers with an exponent as
-    /// DOUBLE, as in SQL; objects and arrays as their JSON text; `{"base64": "…"}` (or `{"$binary": "…"}`) as bytes. A JSON object
-    /// that looks like that is to be sent as text.
+    /// Converts a JSON value to a bind parameter. Booleans become 1 and 0, integers stay exact, other plain numbers
+    /// become DECIMAL, and numbers with an exponent DOUBLE, as in SQL. Objects and arrays become JSON text, except that
+    /// `{"base64": "…"}` and `{"$binary": "…"}` become bytes. To store such an object itself, send it as a string.
     init(_ json: JSONValue, field: String) throws(Problem) {
         switch json {
         case .null: self = .null

@@ -1,15 +1,15 @@
 import Synchronization
 
-/// Where a transaction's thread, about to commit, and its caller, whose patience ends, meet: whoever comes first decides.
-/// So the caller knows for certain whether a commit was ever asked for.
+/// Decides the race between a SQL thread that is about to commit and a caller that times out. The first one wins, so
+/// the caller knows for certain whether COMMIT can have been sent.
 final class CommitGate: Sendable {
     private enum State { case open, committing, abandoned }
     private let state = Mutex(State.open)
 
-    /// The thread asks before it sends COMMIT; false means roll back.
+    /// Called by the SQL thread before it sends COMMIT. If this returns false, it must roll back.
     func enter() -> Bool { move(to: .committing) }
 
-    /// The caller asks when it gives up; true when nothing will be committed.
+    /// Called when the caller stops waiting. Returns true if the transaction will never be committed.
     func abandon() -> Bool { move(to: .abandoned) }
 
     private func move(to next: State) -> Bool {

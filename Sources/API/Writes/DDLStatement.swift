@@ -2,11 +2,11 @@
 struct DDLStatement: Sendable, Hashable {
     static let verbs: Set<String> = ["CREATE", "ALTER", "DROP", "RENAME", "TRUNCATE"]
 
-    /// Without a semicolon at its end.
+    /// The statement's text, without a trailing semicolon.
     let sql: String
 
-    /// Checks the verb and that nothing follows a semicolon. The server takes one statement at a time whatever is sent; this
-    /// check is here to say so clearly.
+    /// Checks the leading keyword, and that nothing follows a semicolon. The server rejects multiple statements anyway;
+    /// this check gives a clearer error.
     init(_ text: String) throws(Problem) {
         var scanner = SQLScanner(text)
         let first = scanner.nextWord()
@@ -41,7 +41,7 @@ struct DDLStatement: Sendable, Hashable {
     }
 }
 
-/// Goes through SQL text by words and marks, past comments, strings and quoted names.
+/// Splits DDL text into words and semicolons, skipping the contents of comments, strings and quoted identifiers.
 struct SQLScanner {
     enum Token: Hashable {
         case word(Substring)
@@ -64,7 +64,7 @@ struct SQLScanner {
         return nil
     }
 
-    /// Nil at the end.
+    /// Returns the next token, or nil at the end of the text.
     mutating func next() -> Token? {
         skipBlanks()
         guard index < text.endIndex else { return nil }
@@ -94,7 +94,7 @@ struct SQLScanner {
         character.isLetter || character.isNumber || character == "_" || character == "$"
     }
 
-    /// Blanks and comments, executable comments excepted.
+    /// Skips whitespace and comments, except executable comments.
     private mutating func skipBlanks() {
         while index < text.endIndex {
             if text[index].isWhitespace {
@@ -109,7 +109,7 @@ struct SQLScanner {
         }
     }
 
-    /// `--` begins a comment only before a blank or at the end.
+    /// In SQL, `--` starts a comment only before whitespace or at the end of the text.
     private var startsDashComment: Bool {
         guard rest.hasPrefix("--") else { return false }
         return rest.dropFirst(2).first.map { $0.isWhitespace } ?? true
@@ -120,7 +120,8 @@ struct SQLScanner {
         if index < text.endIndex { index = text.index(index, offsetBy: end.count) }
     }
 
-    /// A doubled quote stands for itself; so does what follows a backslash, but not between backticks.
+    /// Skips a quoted string or identifier. A doubled quote is an escape, and so is a backslash except between
+    /// backticks.
     private mutating func skipQuoted(_ quote: Character) {
         advance()
         while index < text.endIndex {

@@ -1,8 +1,8 @@
 import MariaDBClient
 import Statements
 
-/// One INSERT, REPLACE, UPDATE or DELETE in the client's own words, with a value for each `?`: what may stand in a
-/// transaction of `POST /write/transaction`. It can't end the transaction, leave anything in the session, or write files.
+/// A client-supplied INSERT, REPLACE, UPDATE or DELETE with its bind parameters, validated for `POST
+/// /write/transaction`. It cannot end the transaction, leave session state behind, or write files.
 struct DMLStatement: Sendable, Hashable {
     let sql: String
     let parameters: [SQLValue]
@@ -17,8 +17,8 @@ struct DMLStatement: Sendable, Hashable {
         self.parameters = parameters
     }
 
-    /// Why `sql` may not be executed in somebody's transaction; nil when it may.
-    /// - Parameter dialect: the session's, on which it depends where a string ends.
+    /// Why `POST /write/transaction` rejects `sql`; nil if it is allowed.
+    /// - Parameter dialect: The session's SQL dialect, which determines where string literals end.
     static func refusal(_ sql: String, dialect: SQLDialect) -> String? {
         let text = SQLText(sql, dialect: dialect)
         guard let verb = text.firstWord else { return "The field 'sql' holds no statement." }

@@ -1,18 +1,18 @@
 import Logging
 import MariaDBClient
 
-/// Deletes old idempotency keys while this node leads, in small transactions.
+/// Deletes expired idempotency keys in small transactions while this node is the leader.
 struct IdempotencyCleaner: Sendable {
     static let interval = Duration.seconds(60)
     static let rowsMax = 1_000
-    /// Between two of them, so that others get their turn.
+    /// The pause between two delete batches, so that other writes are not starved.
     static let pause = Duration.milliseconds(50)
 
     let cluster: any ClusterInformation
     let hours: Int
     let logger: Logger
 
-    /// Cleans for as long as `body` runs.
+    /// Deletes expired keys periodically for as long as `body` runs.
     func run(_ body: @escaping @Sendable () async throws -> Void) async throws {
         try await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask { await cleanAgain() }
@@ -32,7 +32,7 @@ struct IdempotencyCleaner: Sendable {
         }
     }
 
-    /// Until nothing old is left, or the database says no.
+    /// Deletes expired keys in batches, until none are left or a statement fails.
     func clean() async {
         do {
             while case .local(let pool) = await cluster.writeRoute() {
@@ -43,11 +43,11 @@ struct IdempotencyCleaner: Sendable {
                 try await Task.sleep(for: IdempotencyCleaner.pause)
             }
         } catch let error as SQLError {
-            // Nobody has used a key yet.
+            // The table does not exist until a client first uses an idempotency key.
             if IdempotencyStore.isMissing(error) { return }
             logger.warning("old idempotency keys could not be deleted", metadata: ["error": "\(error)"])
         } catch {
-            // Cancelled.
+            // The task was cancelled during the pause between two batches.
         }
     }
 }

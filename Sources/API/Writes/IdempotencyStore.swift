@@ -1,13 +1,13 @@
 import Foundation
 import MariaDBClient
 
-/// The replicated table of idempotency keys. A key is written in the transaction of the write that it belongs to, so it is there
-/// on every node that has the write, and nowhere else.
+/// The replicated table of idempotency keys. A key is inserted in the same transaction as its write, so exactly the
+/// nodes that have the write have the key.
 public enum IdempotencyStore {
     static let table = "`wolfscale`.`idempotency`"
 
-    /// What the leader's administrator runs once, when `account` (`user@host`) wants to use the table.
-    /// - Throws: when `account` is not `user@host`.
+    /// The statements that create the table and grant `account` access. The leader runs them once, as administrator.
+    /// - Throws: If `account` is not of the form `user@host`.
     public static func creation(account: String) throws(SQLError) -> [String] {
         guard let at = account.lastIndex(of: "@") else {
             throw SQLError(kind: .client, message: "'\(account)' is no account")
@@ -25,7 +25,7 @@ public enum IdempotencyStore {
         ]
     }
 
-    /// A string that holds in every SQL mode.
+    /// Quotes a string literal so that it means the same in every SQL mode.
     private static func quoted(_ text: some StringProtocol) throws(SQLError) -> String {
         guard !text.contains("\\") else {
             throw SQLError(kind: .client, message: "an account with a backslash in its name can't use idempotency keys")
@@ -35,9 +35,9 @@ public enum IdempotencyStore {
 
     struct Known: Sendable {
         var fingerprint: [UInt8]
-        /// Nil while the outcome is not known: of DDL, which is in no transaction.
+        /// The stored results; nil while the outcome is unknown, which happens only for DDL, as it is not
+        /// transactional.
         var results: [OperationResult]?
-        /// A position that holds it; empty when nobody asked for one.
         var position = ""
     }
 
@@ -62,7 +62,8 @@ public enum IdempotencyStore {
         return known
     }
 
-    /// Fails with 1062 when the key is there, and with 1205 at once when another transaction is about to write it.
+    /// Inserts the idempotency key. Fails with error 1062 if it exists, and at once with 1205 if another transaction is
+    /// inserting it.
     static func claim(_ request: IdempotentRequest, _ session: SQLSession) throws(SQLError) {
         try session.execute(
             """
@@ -90,10 +91,10 @@ public enum IdempotencyStore {
             "DELETE FROM \(table) WHERE idempotency_key = ? AND answer IS NULL", [.bytes(Array(request.key.utf8))])
     }
 
-    /// Deletes some keys that are older than `hours`, in a transaction of its own.
-    /// - Returns: how many; fewer than `rowsMax` means that no more are left.
+    /// Deletes up to `rowsMax` keys older than `hours`, in a separate transaction.
+    /// - Returns: The number deleted. Fewer than `rowsMax` means that none are left.
     static func clean(olderThan hours: Int, rowsMax: Int, _ session: SQLSession) throws(SQLError) -> Int {
-        // Without locks on the gaps, in which new keys arrive.
+        // READ COMMITTED takes no gap locks, which would block the insertion of new keys.
         try session.query("SET TRANSACTION ISOLATION LEVEL READ COMMITTED")
         let answer = try session.execute(
             "DELETE FROM \(table) WHERE created_at < NOW(3) - INTERVAL ? HOUR LIMIT \(rowsMax)", [.int64(Int64(hours))])
@@ -107,7 +108,7 @@ public enum IdempotencyStore {
         }
     }
 
-    // MARK: Refusals
+    // MARK: Error responses
 
     static let inUse = Problem(
         .keyInUse, status: 409, "A request with this Idempotency-Key is still under way. Repeat it later.",

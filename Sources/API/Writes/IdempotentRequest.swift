@@ -1,7 +1,7 @@
 import Cryptography
 import HTTPTypes
 
-/// A request with an `Idempotency-Key`: the key, and what tells the same request from another.
+/// A request's `Idempotency-Key`, with a fingerprint that detects reuse of the key for a different request.
 struct IdempotentRequest: Sendable, Hashable {
     static let keyBytesMax = 255
 
@@ -9,15 +9,15 @@ struct IdempotentRequest: Sendable, Hashable {
     /// SHA-256 of the path and the body, whatever the order and spacing of its JSON.
     let fingerprint: [UInt8]
 
-    /// Nil without the header.
-    /// - Parameter path: without the query.
+    /// Returns nil if the request has no `Idempotency-Key` header.
+    /// - Parameter path: The request's path, without the query string.
     init?(_ headers: HTTPFields, path: String, body: JSONValue) throws(Problem) {
         guard let text = headers[.idempotencyKey] else { return nil }
         key = try IdempotentRequest.key(text)
         fingerprint = Digest.sha256(Array("POST \(path)\n\(body.canonical.text)".utf8))
     }
 
-    /// Takes the key as it is, or in the quotes of a structured field.
+    /// Validates an `Idempotency-Key` value, which may be bare or quoted as an HTTP structured field.
     static func key(_ text: String) throws(Problem) -> String {
         var key = text[...]
         if key.count >= 2, key.first == "\"", key.last == "\"" { key = key.dropFirst().dropLast() }
@@ -32,6 +32,6 @@ struct IdempotentRequest: Sendable, Hashable {
 
 extension HTTPField.Name {
     static let idempotencyKey = HTTPField.Name("Idempotency-Key")!
-    /// In an answer that was first given to an earlier request.
+    /// Marks a response that replays the result of an earlier request with the same idempotency key.
     static let idempotentReplayed = HTTPField.Name("Idempotent-Replayed")!
 }

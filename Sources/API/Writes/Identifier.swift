@@ -1,10 +1,10 @@
-/// A name of a schema, table or column that may stand in a statement, quoted.
+/// A validated schema, table or column name that is safe to use in SQL when quoted.
 struct Identifier: Sendable, Hashable {
     static let charactersMax = 64
 
     let name: String
 
-    /// - Parameter field: where the name stands in the body, for the error.
+    /// - Parameter field: The request field that holds the name, for error messages.
     init(_ name: some StringProtocol, field: String) throws(Problem) {
         guard !name.isEmpty else { throw .badRequest("\(field): a name is empty") }
         guard name.unicodeScalars.count <= Identifier.charactersMax else {
@@ -21,10 +21,10 @@ struct Identifier: Sendable, Hashable {
         self.name = String(name)
     }
 
-    /// Between backticks. A backtick is not allowed in a name, and would be doubled if it were.
+    /// The name in backticks. Validation rejects backticks; doubling them is a second line of defence.
     var quoted: String { "`\(name.replacing("`", with: "``"))`" }
 
-    /// Letters are those of Unicode's first plane: MariaDB's names have no others.
+    /// MariaDB's identifiers are limited to Unicode's Basic Multilingual Plane.
     private static func isAllowed(_ scalar: Unicode.Scalar) -> Bool {
         switch scalar {
         case "a"..."z", "A"..."Z", "0"..."9", "_", "$", "-", "#", "@", " ": true
@@ -33,7 +33,7 @@ struct Identifier: Sendable, Hashable {
     }
 }
 
-/// `table` in the configured schema, or `schema.table`.
+/// A table named in a request: `schema.table`, or just `table` in the configured default schema.
 struct TableName: Sendable, Hashable {
     let schema: Identifier?
     let table: Identifier

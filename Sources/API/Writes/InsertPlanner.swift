@@ -1,19 +1,19 @@
 import ClusterCore
 import MariaDBClient
 
-/// Makes the statement of an insert, with a Snowflake for a key that nothing else fills.
+/// Builds an INSERT statement, generating a Snowflake ID for a primary key that would otherwise have no value.
 struct InsertPlanner: Sendable {
     struct Planned: Sendable {
         var statement: WriteStatement
         var id: RowID?
-        /// Whether it rests on what was remembered of the table, which may be out of date.
+        /// Whether the plan is based on cached table metadata, which may be stale.
         var usedCache: Bool
     }
 
     let cluster: any ClusterInformation
     let metadata: TableMetadataCache
 
-    /// Unknown column, no such table, and a column without a value or a default.
+    /// Errors that suggest stale table metadata: unknown column, no such table, and column without a default.
     static let schemaErrors: Set<UInt32> = [1054, 1146, 1364]
 
     func plan(
@@ -48,7 +48,7 @@ struct InsertPlanner: Sendable {
                 try TableMetadata(table, session)
             }
         } catch {
-            // Only reading so far: whatever failed, nothing was executed.
+            // Only metadata was read so far, so the write was certainly not executed.
             if error.isOutcomeUnknown {
                 throw .unavailable("The leader's MariaDB does not answer: \(error.description)", retryAfterSeconds: 1)
             }
@@ -68,7 +68,7 @@ struct InsertPlanner: Sendable {
 }
 
 extension RowID {
-    /// The key as it was given; nil for what JSON cannot show.
+    /// Converts a client-supplied primary key value. Returns nil for NULL and for binary values.
     init?(_ value: SQLValue) {
         switch value {
         case .null, .bytes: return nil

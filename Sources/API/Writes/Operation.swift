@@ -1,6 +1,6 @@
 import MariaDBClient
 
-/// One step of `POST /write/transaction`: a row operation as in the routes of its kind, or a statement.
+/// One step of `POST /write/transaction`: a structured insert, update or delete, or a SQL statement.
 struct Operation: Sendable, Hashable {
     enum Work: Sendable, Hashable {
         case insert(WriteRequest.Insert)
@@ -12,10 +12,10 @@ struct Operation: Sendable, Hashable {
     static let countMax = 1_000
 
     var work: Work
-    /// The transaction is rolled back when the operation affects another number of rows.
+    /// The transaction is rolled back unless the operation affects exactly this many rows.
     var expectRows: UInt64?
 
-    /// Reads the body `{"operations": […]}`.
+    /// Parses the request body `{"operations": […]}`.
     static func list(_ fields: RequestFields) throws(Problem) -> [Operation] {
         try fields.allow(["operations"])
         guard case .array(let elements) = try fields.required("operations") else {
@@ -64,7 +64,7 @@ extension RequestFields {
 }
 
 extension Problem {
-    /// The same, naming the operation of a transaction.
+    /// A copy of the problem that names the transaction's failed operation by its index.
     func at(operation index: Int) -> Problem {
         var problem = self
         problem.operation = index

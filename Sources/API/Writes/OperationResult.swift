@@ -1,10 +1,10 @@
 import APIModel
 import ClusterCore
 
-/// What one operation did.
+/// The result of one operation in a transaction.
 public struct OperationResult: Sendable, Hashable, Codable {
     public var affectedRows: UInt64
-    /// As in ``WriteAnswer/id``.
+    /// The inserted row's primary key, as in ``WriteAnswer/id``.
     @OrNull public var id: RowID?
 
     enum CodingKeys: String, CodingKey {
@@ -18,14 +18,15 @@ public struct OperationResult: Sendable, Hashable, Codable {
     }
 }
 
-/// The answer to a transaction.
+/// The response of `POST /write/transaction`.
 public struct TransactionAnswer: Sendable, Hashable, Codable {
-    /// As in ``WriteAnswer``.
+    /// The transaction's LSN and GTID, null in the same cases as in ``WriteAnswer``.
     @OrNull public var lsn: LSN?
     @OrNull public var gtid: String?
-    /// In the order of the operations.
+    /// One result per operation, in request order.
     public var results: [OperationResult]
-    /// True when an earlier request with the same key did it; then `gtid` is a position that holds the transaction.
+    /// True if an earlier request with the same idempotency key ran the transaction. `gtid` is then a position that
+    /// includes it.
     public var replayed: Bool?
 
     public init(lsn: LSN? = nil, gtid: String? = nil, results: [OperationResult], replayed: Bool? = nil) {

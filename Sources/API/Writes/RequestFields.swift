@@ -1,10 +1,10 @@
 import MariaDBClient
 
-/// The members of a request's body, with errors that name the field.
+/// Typed access to the fields of a JSON request body, with errors that name the field.
 struct RequestFields {
     let members: [JSONMember]
 
-    /// - Parameter place: what the object is, for the error.
+    /// - Parameter place: How error messages refer to the object.
     init(_ json: JSONValue, place: String = "The body") throws(Problem) {
         guard case .object(let members) = json else {
             throw .badRequest("\(place) must be a JSON object, not \(json.kindName).")
@@ -18,7 +18,7 @@ struct RequestFields {
         return member.value
     }
 
-    /// A field that nobody reads is an error: it is a misspelt one more often than not.
+    /// Rejects any field not in `names`, because an unknown field is usually a typo.
     func allow(_ names: [String]) throws(Problem) {
         for member in members where !names.contains(member.name) {
             throw .badRequest(
@@ -55,7 +55,8 @@ struct RequestFields {
         return values
     }
 
-    /// The columns that pick the rows. Compared by value, so an object or array would compare texts: refused.
+    /// Parses `where_key`, the columns that select the rows. Objects and arrays are rejected, because they would be
+    /// compared as text.
     func whereKey() throws(Problem) -> [ColumnValue] {
         if case .object(let columns) = try required("where_key") {
             for column in columns {
@@ -70,7 +71,7 @@ struct RequestFields {
         return try columns("where_key", mayBeEmpty: false)
     }
 
-    /// Nil when the field is missing or null.
+    /// A string field; nil if it is missing or null.
     func optionalString(_ name: String) throws(Problem) -> String? {
         guard let value = self[name] else { return nil }
         guard case .string(let text) = value else {
@@ -79,7 +80,7 @@ struct RequestFields {
         return text
     }
 
-    /// A whole number within `range`; nil when the field is missing or null.
+    /// An integer field within `range`; nil if it is missing or null.
     func optionalInteger<Number: FixedWidthInteger & Sendable>(
         _ name: String, in range: ClosedRange<Number>
     ) throws(Problem) -> Number? {
@@ -91,7 +92,7 @@ struct RequestFields {
         return number
     }
 
-    /// One of the words that `Choice` has; nil when the field is missing or null.
+    /// A string field that must be a case of `Choice`; nil if it is missing or null.
     func optionalChoice<Choice: RawRepresentable<String> & CaseIterable>(
         _ name: String, as type: Choice.Type
     ) throws(Problem) -> Choice? {
@@ -103,7 +104,7 @@ struct RequestFields {
         return choice
     }
 
-    /// The values for the `?` of `sql`; none when the field is missing or null.
+    /// The bind parameters for a statement's `?` placeholders; empty if the field is missing or null.
     func parameters(_ name: String) throws(Problem) -> [SQLValue] {
         guard let value = self[name] else { return [] }
         guard case .array(let elements) = value else {
@@ -119,7 +120,7 @@ struct RequestFields {
         return values
     }
 
-    /// The protocol counts parameters in 16 bits.
+    /// The MariaDB protocol counts bind parameters in 16 bits.
     static let parametersMax = 65_535
 
     func required(_ name: String) throws(Problem) -> JSONValue {

@@ -1,14 +1,15 @@
 import MariaDBClient
 import Synchronization
 
-/// What an insert must know of its table.
+/// The facts about a table's primary key that planning an insert needs.
 struct TableMetadata: Sendable, Hashable {
     /// The primary key when it is a single column.
     var key: String?
-    /// Whether that column is a BIGINT that nothing fills in by itself: then an insert without it gets a Snowflake.
+    /// Whether the primary key is a BIGINT that the server does not fill in. An insert that omits it gets a Snowflake
+    /// ID.
     var wantsSnowflake: Bool
 
-    /// Reads it from the server; a table that does not exist has no key.
+    /// Reads the metadata from `information_schema`. A table that does not exist is reported as having no key.
     init(_ table: TableName, _ session: SQLSession) throws(SQLError) {
         let schema: SQLValue = table.schema.map { .string($0.name) } ?? .null
         let columns = try session.execute(
@@ -29,8 +30,8 @@ struct TableMetadata: Sendable, Hashable {
     }
 }
 
-/// Remembers tables for a short while: schema changes that do not come through the API are noticed when the time is up, or
-/// when a statement fails for them.
+/// Caches table metadata briefly. A schema change that bypasses the API is noticed when the entry expires, or when a
+/// statement fails because of it.
 final class TableMetadataCache: Sendable {
     private struct Entry {
         var metadata: TableMetadata

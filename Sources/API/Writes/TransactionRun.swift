@@ -1,24 +1,25 @@
 import MariaDBClient
 import Statements
 
-/// Executes the steps of a write in one transaction of a session, on that session's thread.
+/// Executes the steps of a write as one transaction, on a SQL session's thread.
 struct TransactionRun: Sendable {
     struct Step: Sendable {
         var statement: WriteStatement
-        /// The key that an insert was given.
+        /// The primary key assigned to an insert.
         var id: RowID?
         var expectRows: UInt64?
-        /// Whether the text is the client's own, to be looked at again in the session's dialect.
+        /// Whether the client wrote the SQL, which must then be validated again under the session's `sql_mode`.
         var isForeign = false
     }
 
     enum End: Sendable {
         case committed([OperationResult], gtid: String?)
-        /// Done by an earlier request with the same key. `position` holds that request's transaction.
+        /// An earlier request with the same idempotency key did the write. The GTID `position` includes its
+        /// transaction.
         case replayed([OperationResult], position: String)
-        /// Rolled back.
+        /// The write failed. It was rolled back, unless the problem reports an unknown outcome.
         case refused(Problem)
-        /// There is no place for keys yet, or `account` may not use it. Nothing was executed.
+        /// The table of idempotency keys is missing, or `account` lacks access to it. Nothing was executed.
         case noStore(account: String)
     }
 
@@ -26,7 +27,7 @@ struct TransactionRun: Sendable {
     var key: IdempotentRequest?
     let gate: CommitGate
 
-    /// - Throws: only what happens before the transaction begins, so that nothing was executed.
+    /// - Throws: Only errors from before COMMIT, so a thrown error means that nothing was written.
     func execute(_ session: SQLSession) throws(SQLError) -> End {
         if let key {
             do throws(SQLError) {
@@ -41,7 +42,7 @@ struct TransactionRun: Sendable {
         case .success(let results): return try commit(results, session)
         case .failure(.claimed):
             try session.query("ROLLBACK")
-            // Committed since we looked.
+            // Another request committed this idempotency key after the first lookup.
             if let key, let known = try IdempotencyStore.find(key, session) {
                 return try Self.replay(known, key, session)
             }
@@ -53,7 +54,7 @@ struct TransactionRun: Sendable {
 
     private enum Failure: Error {
         case problem(Problem)
-        /// Somebody else has the key.
+        /// Another request has already inserted the idempotency key.
         case claimed
     }
 
@@ -133,7 +134,7 @@ struct TransactionRun: Sendable {
         return OperationResult(affectedRows: answer.affectedRows, id: step.id ?? made)
     }
 
-    // MARK: The end
+    // MARK: Commit and rollback
 
     private func commit(_ results: [OperationResult], _ session: SQLSession) throws(SQLError) -> End {
         guard gate.enter() else {
@@ -149,7 +150,7 @@ struct TransactionRun: Sendable {
             if changed { try WriteOutcome.requireLogged(gtid, session) }
             return .committed(results, gtid: gtid?.isEmpty == true ? nil : gtid)
         } catch {
-            // The database rolls back what it refuses for these reasons; of others the outcome is not known.
+            // With these errors, MariaDB has rolled back. With any other, the outcome of COMMIT is unknown.
             if case .server = error.kind, [1205, 1213, 1290, 1792].contains(error.errno) {
                 return .refused(Problem(beforeCommit: error))
             }
@@ -165,7 +166,7 @@ struct TransactionRun: Sendable {
             problem.detail += " Changes of tables that are not InnoDB's could not be rolled back."
             return problem
         } catch {
-            // Then the session ends, and with it the transaction.
+            // If ROLLBACK fails, the pool closes the session, which rolls the transaction back.
             return problem
         }
     }
@@ -180,7 +181,8 @@ struct TransactionRun: Sendable {
 }
 
 extension Problem {
-    /// What a failure means while nothing has been committed: a broken connection rolls back too.
+    /// Maps a SQL error from before COMMIT to an HTTP problem. The outcome is known, since a lost connection rolls back
+    /// too.
     init(beforeCommit error: SQLError) {
         guard error.isOutcomeUnknown else {
             self.init(error)

@@ -1,16 +1,17 @@
 import APIModel
 import ClusterCore
 
-/// The answer to a write.
+/// The response to a single insert, update, delete or DDL statement.
 public struct WriteAnswer: Sendable, Hashable, Codable {
-    /// Where it stands in the replicated log; null when it changed nothing or its LSN is not at hand.
+    /// The write's position in the replicated log; null if it changed nothing or its LSN is unavailable.
     @OrNull public var lsn: LSN?
-    /// Null when it changed nothing.
+    /// The write's GTID; null if it changed nothing.
     @OrNull public var gtid: String?
-    /// The inserted row's key: the one that was made for it, or given, or AUTO_INCREMENT's.
+    /// The inserted row's primary key: a generated Snowflake ID, the client's value, or the AUTO_INCREMENT value.
     @OrNull public var id: RowID?
     public var affectedRows: UInt64
-    /// True when an earlier request with the same key did it; then `gtid` is a position that holds the write. Else missing.
+    /// True if an earlier request with the same idempotency key did the write, otherwise omitted. `gtid` is then a
+    /// position that includes the write.
     public var replayed: Bool?
 
     enum CodingKeys: String, CodingKey {
@@ -29,13 +30,13 @@ public struct WriteAnswer: Sendable, Hashable, Codable {
     }
 }
 
-/// A row's key: a number or a text.
+/// A row's primary key value: an integer or a string.
 public enum RowID: Sendable, Hashable, Codable {
     case number(UInt64)
     case negative(Int64)
     case text(String)
 
-    /// The same as a text, for clients whose numbers have 53 bits.
+    /// The key as a string, for clients whose JSON numbers have only 53 bits of precision.
     var asText: RowID {
         switch self {
         case .number(let number): .text(String(number))

@@ -2,7 +2,7 @@ import ClusterCore
 import MariaDBClient
 import Synchronization
 
-/// Changes of the schema, which are in no transaction.
+/// Executes DDL statements, which cannot share a transaction with their idempotency key.
 extension WriteExecutor {
     func execute(
         _ ddl: DDLStatement, _ key: IdempotentRequest?, on pool: SQLPool, by deadline: ContinuousClock.Instant
@@ -45,7 +45,7 @@ extension WriteExecutor {
         return await answer(outcome)
     }
 
-    /// The key and the statement go to one session, so that a pool without a free one leaves no key behind.
+    /// Uses one session for both the idempotency key and the DDL, so that an exhausted pool leaves no key behind.
     private func run(
         _ ddl: DDLStatement, _ key: IdempotentRequest, _ held: KeyUnderWay, on pool: SQLPool,
         by deadline: ContinuousClock.Instant
@@ -53,12 +53,12 @@ extension WriteExecutor {
         let gate = CommitGate()
         do {
             return try await pool.run(deadline: max(.zero, deadline - .now)) { session throws(SQLError) in
-                // The thread may be at work longer than the caller waits.
+                // The SQL thread releases the key, because it may keep working after the caller has timed out.
                 defer { held.end() }
                 return try WriteExecutor.execute(ddl, key, gate, session)
             }
         } catch {
-            // Work that has not begun never ends it.
+            // With these errors the closure never ran, so the key must be released here.
             if [.busy, .closed, .connect].contains(error.kind) { held.end() }
             guard error.isOutcomeUnknown else { throw Problem(error) }
             if gate.abandon() {
@@ -68,20 +68,20 @@ extension WriteExecutor {
         }
     }
 
-    /// Writes down that the statement is about to be executed, executes it, and adds its answer.
+    /// Stores the idempotency key, executes the DDL statement, and then stores its result under the key.
     private static func execute(
         _ ddl: DDLStatement, _ key: IdempotentRequest, _ gate: CommitGate, _ session: SQLSession
     ) throws(SQLError) -> TransactionRun.End {
         if let end = try intend(key, session) { return end }
         guard gate.enter() else {
-            // The client was told that nothing was executed.
+            // The client has already been told that nothing was executed, so its idempotency key is freed.
             try IdempotencyStore.forget(key, session)
             return .refused(.unavailable("The client is gone. Nothing was executed.", retryAfterSeconds: 1))
         }
         let answer: SQLResult
         do throws(SQLError) { answer = try session.query(ddl.sql) } catch {
             guard error.kind == .server else { throw error }
-            // What the server refused was not executed, so the key may be used again. A server that takes no more writes keeps it.
+            // DDL that the server rejected was not executed, so free the key. A server that became read-only keeps it.
             do throws(SQLError) { try IdempotencyStore.forget(key, session) } catch {
                 return .refused(IdempotencyStore.unfinished)
             }
@@ -97,7 +97,7 @@ extension WriteExecutor {
         }
     }
 
-    /// Nil when the key is written and the statement may be executed.
+    /// Inserts the idempotency key. Returns nil if the DDL may now run, otherwise the request's final outcome.
     private static func intend(
         _ key: IdempotentRequest, _ session: SQLSession
     ) throws(SQLError) -> TransactionRun.End? {
@@ -120,11 +120,12 @@ extension WriteExecutor {
     }
 }
 
-/// The keys of DDL that this node is executing: in the table they look like those whose leader was lost.
+/// The idempotency keys of DDL that this node is executing. In the table they cannot be told from keys whose DDL was
+/// interrupted by a failover.
 final class KeysUnderWay: Sendable {
     private let keys = Mutex<Set<String>>([])
 
-    /// Nil when it is there already.
+    /// Reserves an idempotency key. Returns nil if a request with this key is already in flight.
     func begin(_ key: String) -> KeyUnderWay? {
         keys.withLock { $0.insert(key).inserted } ? KeyUnderWay(key, in: self) : nil
     }
@@ -132,7 +133,7 @@ final class KeysUnderWay: Sendable {
     fileprivate func end(_ key: String) { keys.withLock { _ = $0.remove(key) } }
 }
 
-/// One of them, until it is ended or nobody can end it any more.
+/// Keeps an idempotency key marked as in flight until ``end()`` is called or the reservation is deallocated.
 final class KeyUnderWay: Sendable {
     private let key: String
     private let keys: KeysUnderWay

@@ -1,7 +1,7 @@
 import ClusterCore
 import MariaDBClient
 
-/// Several operations, or one with a key, as one transaction.
+/// Runs several operations, or one operation and its idempotency key, as one transaction.
 extension WriteExecutor {
     func transact(
         _ operations: [Operation], _ key: IdempotentRequest?, on pool: SQLPool, by deadline: ContinuousClock.Instant
@@ -16,7 +16,7 @@ extension WriteExecutor {
             case .replayed(let results, let position):
                 return TransactionAnswer(gtid: position.isEmpty ? nil : position, results: results, replayed: true)
             case .refused(let problem):
-                // As with one statement: what was remembered of a table may be out of date, and all was rolled back.
+                // The cached table metadata may be stale. Everything was rolled back, so plan and try once more.
                 guard mayPlanAgain, plan.usedCache, let errno = problem.errno,
                     InsertPlanner.schemaErrors.contains(errno)
                 else {
@@ -57,7 +57,7 @@ extension WriteExecutor {
             }
         } catch {
             guard error.isOutcomeUnknown else { throw Problem(error) }
-            // Also what the thread itself threw: that is always from before the commit.
+            // This also covers errors that the SQL thread threw, which always precede COMMIT.
             if gate.abandon() {
                 throw .unavailable(
                     "\(error.description). It was not yet committed and is rolled back: nothing was executed.",
@@ -100,7 +100,7 @@ extension WriteExecutor {
 }
 
 extension WriteAnswer {
-    /// Of a transaction of one operation.
+    /// Converts the response of a transaction that has a single operation.
     init(_ answer: TransactionAnswer) {
         let result = answer.results.first
         self.init(

@@ -2,16 +2,15 @@ import ClusterCore
 import MariaDBClient
 import Probes
 
-/// Carries writes out at the leader's database.
+/// Executes HTTP write requests on the leader's database.
 struct WriteExecutor: Sendable {
     let cluster: any ClusterInformation
     let metadata: TableMetadataCache
-    /// From the request to the answer. A write that has not been confirmed by then goes on; its client does not wait.
+    /// How long a client waits for its write. A write that is unconfirmed by then continues without the client.
     let timeout: Duration
-    /// DDL with a key that is under way here.
     let underWay = KeysUnderWay()
 
-    /// - Parameter key: with one, the write and the key are one transaction.
+    /// - Parameter key: The request's idempotency key, which is stored in the same transaction as the write.
     func execute(
         _ request: WriteRequest, key: IdempotentRequest? = nil, on pool: SQLPool
     ) async throws(Problem) -> WriteReply {
@@ -40,7 +39,7 @@ struct WriteExecutor: Sendable {
         .single(WriteAnswer(try await transact([Operation(work)], key, on: pool, by: deadline)))
     }
 
-    // MARK: One statement, which is its own transaction
+    // MARK: Single autocommit statements
 
     private func insert(
         _ insert: WriteRequest.Insert, on pool: SQLPool, by deadline: ContinuousClock.Instant
@@ -49,7 +48,7 @@ struct WriteExecutor: Sendable {
         do {
             return try await run(planned.statement, id: planned.id, on: pool, by: deadline)
         } catch {
-            // What was remembered may be out of date; a refused statement has changed nothing, so it may be tried again.
+            // The cached table metadata may be stale. A rejected statement changed nothing, so a retry is safe.
             guard let errno = error.errno, InsertPlanner.schemaErrors.contains(errno) else { throw error }
             metadata.forget(insert.table)
             guard planned.usedCache else { throw error }
@@ -86,17 +85,17 @@ struct WriteExecutor: Sendable {
     }
 }
 
-/// What a write route answers.
+/// The response body of any write route.
 enum WriteReply: Sendable {
     case single(WriteAnswer)
     case transaction(TransactionAnswer)
 }
 
-/// What the server says of a statement.
+/// What MariaDB reports for an autocommitted statement: affected rows, insert ID and GTID.
 struct WriteOutcome: Sendable {
     var affectedRows: UInt64
     var lastInsertID: UInt64
-    /// Nil when nothing was logged.
+    /// The statement's GTID; nil if it wrote nothing to the binlog.
     var gtid: String?
 
     init(_ result: SQLResult, _ session: SQLSession, isDDL: Bool) throws(SQLError) {
@@ -105,7 +104,7 @@ struct WriteOutcome: Sendable {
         if session.configuration.tracksLastGTID {
             gtid = result.trackedVariables["last_gtid"]
         } else if isDDL || affectedRows > 0 {
-            // An earlier statement's GTID stays in the variable, hence the condition.
+            // `@@last_gtid` keeps an earlier statement's GTID, so read it only if this statement changed something.
             gtid = try session.query("SELECT @@last_gtid").scalar
         }
         if gtid?.isEmpty == true { gtid = nil }

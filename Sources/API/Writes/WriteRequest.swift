@@ -1,6 +1,6 @@
 import MariaDBClient
 
-/// What a client asks to be written, checked as far as that is possible without the database.
+/// A parsed write request, validated as far as possible without the database.
 enum WriteRequest: Sendable, Hashable {
     case insert(Insert)
     case update(Update)
@@ -10,25 +10,25 @@ enum WriteRequest: Sendable, Hashable {
 
     struct Insert: Sendable, Hashable {
         var table: TableName
-        /// May be empty: a row of defaults.
+        /// The columns to insert. If empty, a row of defaults is inserted.
         var values: [ColumnValue]
     }
 
     struct Update: Sendable, Hashable {
         var table: TableName
-        /// Never empty.
+        /// The columns to assign. Never empty.
         var set: [ColumnValue]
-        /// Never empty.
+        /// The column values that select the rows to update. Never empty.
         var whereKey: [ColumnValue]
     }
 
     struct Delete: Sendable, Hashable {
         var table: TableName
-        /// Never empty.
+        /// The column values that select the rows to delete. Never empty.
         var whereKey: [ColumnValue]
     }
 
-    /// The last part of the path: `/write/insert`.
+    /// The kind of write. The raw value is the last segment of its path, as in `/write/insert`.
     enum Form: String, CaseIterable {
         case insert
         case update

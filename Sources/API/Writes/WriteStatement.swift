@@ -28,7 +28,7 @@ struct WriteStatement: Sendable, Hashable {
         parameters = WriteStatement.bound(delete.whereKey)
     }
 
-    /// - Precondition: `key` is not empty, or the statement would mean every row.
+    /// - Precondition: `key` is not empty. Otherwise the statement would affect every row.
     private static func condition(_ key: [ColumnValue]) -> String {
         precondition(!key.isEmpty, "a where_key without columns")
         return key.map { $0.value == .null ? "\($0.column.quoted) IS NULL" : "\($0.column.quoted) = ?" }

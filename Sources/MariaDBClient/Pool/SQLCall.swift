@@ -1,7 +1,7 @@
 import Synchronization
 
-/// One piece of work on its way to a thread: the place where the thread's result, the deadline and the caller's
-/// cancellation meet. The first of them settles it.
+/// The pending result of work queued for a SQL thread. It is settled by whichever comes first: the thread's result, the
+/// deadline, or the caller's cancellation.
 final class SQLCall<Value: Sendable>: Sendable {
     private enum Progress {
         case queued
@@ -15,7 +15,8 @@ final class SQLCall<Value: Sendable>: Sendable {
     }
     private let state = Mutex(State())
 
-    /// The thread asks before it begins; false when nobody waits for the result any more, and nothing may be executed.
+    /// Called by the SQL thread before it starts the work. False means that the caller gave up, and nothing may be
+    /// executed.
     func begin() -> Bool {
         state.withLock { state in
             guard case .queued = state.progress else { return false }
@@ -35,7 +36,7 @@ final class SQLCall<Value: Sendable>: Sendable {
         continuation?.resume(returning: result)
     }
 
-    /// Lets the caller go with `queued` when the work has not begun, else with `running`.
+    /// Fails the call with `queued` if the work has not started, otherwise with `running`.
     private func giveUp(queued: SQLError, running: SQLError) {
         let error = state.withLock { state in
             defer { state.progress = .settled }
@@ -45,7 +46,7 @@ final class SQLCall<Value: Sendable>: Sendable {
         finish(.failure(error))
     }
 
-    /// Waits for the result, `deadline` at the most. The thread may still be at work when this returns.
+    /// Waits up to `deadline` for the result. The SQL thread may still be working when this returns.
     func result(within deadline: Duration) async throws(SQLError) -> Value {
         let result = await withTaskGroup(of: Void.self, returning: Result<Value, SQLError>.self) { group in
             group.addTask {
@@ -55,7 +56,8 @@ final class SQLCall<Value: Sendable>: Sendable {
                         queued: SQLError(kind: .busy, message: "no SQL session became free within \(deadline)"),
                         running: SQLError(kind: .timeout, message: "nothing within \(deadline)"))
                 } catch {
-                    // Cancelled: the result came first, or the caller's own cancellation settles the call.
+                    // The timer was cancelled: the result came first, or the caller's own cancellation settles the
+                    // call.
                 }
             }
             let result = await self.settled()

@@ -1,28 +1,27 @@
-/// A bounded number of sessions, each on its own thread, for callers in Swift tasks. No cooperative thread ever waits for
+/// A bounded pool of MariaDB sessions, each on its own thread, for async callers. No cooperative thread ever blocks on
 /// the server.
 ///
-/// A caller is let go at its deadline; its session stays checked out until the server answers, and then goes back. That is
-/// what a commit needs that waits for its quorum: it may neither be killed nor forgotten.
+/// A caller returns at its deadline, but its session stays checked out until the server responds. A commit that waits
+/// for the quorum needs this: it must be neither killed nor forgotten.
 public final class SQLPool: Sendable {
     public struct Occupancy: Sendable, Hashable {
         public var size: Int
-        /// Sessions at work, those whose callers have left included.
+        /// The sessions that are executing work, including those whose callers have timed out.
         public var busy: Int
         /// Calls that wait for a session.
         public var waiting: Int
     }
 
     private let threads: SessionThreads
-    /// With a session of its own, since all others may be at work.
+    /// A separate session for KILL QUERY, because all pooled sessions may be busy.
     private let killers: SessionThreads
     private let keepsTransactions: Bool
-    /// For calls that name none.
+    /// The default deadline for calls that specify none.
     public let deadline: Duration
 
-    /// - Parameters:
-    ///   - size: how many sessions and threads there are at the most; they are opened when needed.
-    ///   - queueMax: how many calls may wait for a session; the next one fails with `.busy`.
-    ///   - keepsTransactions: what a call leaves open is not rolled back.
+    /// - Parameter size: The maximum number of sessions and threads. They are opened on demand.
+    /// - Parameter queueMax: How many calls may wait for a session. The next one fails with `.busy`.
+    /// - Parameter keepsTransactions: If true, a transaction that a call leaves open is not rolled back.
     public init(
         _ configuration: SQLConfiguration, size: Int, queueMax: Int = 1024, deadline: Duration = .seconds(10),
         name: String = "sql-pool", keepsTransactions: Bool = false
@@ -58,9 +57,9 @@ public final class SQLPool: Sendable {
         return try await call.result(within: deadline ?? self.deadline)
     }
 
-    /// Runs `body` with a session on its thread, without anybody waiting for it; `body` itself makes its result known, and hears
-    /// why there is no session.
-    /// - Throws: when it can't even be queued.
+    /// Queues `body` for a session's thread and returns at once. `body` receives the session or the connection error,
+    /// and must deliver its own result.
+    /// - Throws: If the pool is closed or its queue is full.
     public func enqueue(
         _ body: @escaping @Sendable (Result<SQLSession, SQLError>) -> Void
     ) throws(SQLError) {
@@ -74,30 +73,30 @@ public final class SQLPool: Sendable {
             })
     }
 
-    /// Asks the server to stop what one of this pool's sessions does, soon and without a promise. Only for statements that read: a KILL
-    /// lets a commit through that waits for its quorum. The session must not be used for anything else afterwards.
-    /// - Parameter connection: ``SQLSession/threadID``.
+    /// Sends KILL QUERY for one of this pool's sessions, asynchronously and best-effort. Use it only for reads: a KILL
+    /// releases a commit that waits for the quorum. The killed session must not be reused.
+    /// - Parameter connection: The session's ``SQLSession/threadID``.
     public func killQuery(_ connection: UInt) {
         let work = SessionThreads.Work { session in
             guard case .success(let open) = session else { return false }
             do throws(SQLError) { try open.query("KILL QUERY \(connection)") } catch {
-                // It has ended by itself, or will when its time is over.
+                // A failed KILL is harmless: the query has already finished, or will hit its time limit.
             }
             return !open.isLost
         } begin: {
             true
         }
         do throws(SQLError) { try killers.submit(work) } catch {
-            // Closed, or overrun: then the statement's own time limit ends it.
+            // The kill queue is closed or full, so the statement runs until its own time limit.
         }
     }
 
-    /// The next calls get new sessions: after a change of the server's role or place. With `interrupting` those at work are
-    /// cut off and their callers get `.lost`; without it they finish.
+    /// Makes later calls use new sessions, after the server's role or address changed. With `interrupting`, busy
+    /// sessions are disconnected and their callers get `.lost`; otherwise they finish.
     public func reset(interrupting: Bool = false) { threads.reset(interrupting: interrupting) }
 
-    /// Takes no more calls; those that wait fail with `.closed`. Sessions are closed after their present work, or, with
-    /// `interrupting`, cut off.
+    /// Rejects further calls and fails queued ones with `.closed`. Sessions close after their current work, or at once
+    /// with `interrupting`.
     public func close(interrupting: Bool = false) {
         threads.close(interrupting: interrupting)
         killers.close(interrupting: interrupting)
@@ -121,7 +120,7 @@ public final class SQLPool: Sendable {
         }
     }
 
-    /// Whether no transaction is open, after having rolled one back if need be.
+    /// Rolls back any open transaction. Returns false if that fails, so that the session must not be reused.
     private static func isClean(_ session: SQLSession) -> Bool {
         guard session.isInTransaction else { return true }
         do {

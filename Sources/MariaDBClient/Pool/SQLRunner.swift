@@ -1,16 +1,17 @@
 import Synchronization
 
-/// One session on its own thread, for callers in Swift tasks: probes and administration, where calls come one after the
-/// other and must not be held up for ever by a server that does not answer.
+/// One MariaDB session on its own thread, for async callers. It suits probes and administration, whose calls are
+/// sequential and must not hang on an unresponsive server.
 public final class SQLRunner: Sendable {
     private let configuration: SQLConfiguration
     private let name: String
     private let keepsTransactions: Bool
     private let pool: Mutex<SQLPool>
-    /// For calls that name none.
+    /// The default deadline for calls that specify none.
     public let deadline: Duration
 
-    /// - Parameter keepsTransactions: what a call leaves open goes on in the next one; otherwise it is rolled back.
+    /// - Parameter keepsTransactions: If true, an open transaction continues in the next call instead of being rolled
+    ///   back.
     public init(
         _ configuration: SQLConfiguration, deadline: Duration = .seconds(5), name: String = "sql-runner",
         keepsTransactions: Bool = false
@@ -33,15 +34,15 @@ public final class SQLRunner: Sendable {
         try await pool.withLock { $0 }.run(deadline: deadline, body)
     }
 
-    /// One statement in the text protocol.
+    /// Runs one statement in the text protocol.
     @discardableResult
     public func query(_ sql: String, deadline: Duration? = nil) async throws(SQLError) -> SQLResult {
         try await run(deadline: deadline) { session throws(SQLError) in try session.query(sql) }
     }
 
-    /// Drops the session, stuck or not, and goes on with a new one on a new thread. The call under way fails with `.lost`;
-    /// what the server makes of its statement is unknown. The old thread ends when its connection does, at once as a rule
-    /// and after the connect timeout at the latest.
+    /// Replaces the session and its thread, even if they are stuck. A call in flight fails with `.lost`, and its
+    /// outcome is unknown. The old thread exits with its connection: usually at once, and at the latest after the
+    /// connect timeout.
     public func abandon() {
         let fresh = SQLRunner.pool(configuration, deadline: deadline, name: name, keepsTransactions)
         let stuck = pool.withLock { pool in
@@ -51,7 +52,7 @@ public final class SQLRunner: Sendable {
         stuck.close(interrupting: true)
     }
 
-    /// Takes no more calls.
+    /// Closes the session and rejects further calls.
     public func close(interrupting: Bool = true) { pool.withLock { $0 }.close(interrupting: interrupting) }
 
     private static func pool(

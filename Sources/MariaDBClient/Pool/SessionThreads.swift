@@ -1,13 +1,13 @@
 import Foundation
 
-/// Threads that own one session each and take work from one bounded queue. They are started when there is work for them.
+/// Worker threads that own one SQL session each and take work from a bounded queue. They are started on demand.
 ///
-/// Unchecked: all state is guarded by `condition`; a session is used by its own thread only, but for `interrupt()`.
+/// Unchecked: all state is guarded by `condition`. Only its own thread uses a session, except for `interrupt()`.
 final class SessionThreads: @unchecked Sendable {
     struct Work {
-        /// Runs with a session, or with the reason why there is none. Returns whether the session may be kept.
+        /// Receives a session, or the error that prevented one. Returns whether the session may be reused.
         let run: @Sendable (Result<SQLSession, SQLError>) -> Bool
-        /// Asked before a session is opened; false skips the work.
+        /// Called before a session is opened. Returning false skips the work.
         let begin: @Sendable () -> Bool
     }
 
@@ -22,7 +22,7 @@ final class SessionThreads: @unchecked Sendable {
     private var isClosed = false
     private var threads = 0
     private var idle = 0
-    /// The open sessions by thread.
+    /// The open sessions, keyed by thread number.
     private var sessions: [Int: SQLSession] = [:]
 
     init(_ configuration: SQLConfiguration, threadsMax: Int, queueMax: Int, name: String) {
@@ -64,7 +64,7 @@ final class SessionThreads: @unchecked Sendable {
         }
     }
 
-    /// Like ``reset(interrupting:)``, and the threads end. Work that has not begun fails with `.closed`.
+    /// Closes all sessions like ``reset(interrupting:)`` and stops the threads. Queued work fails with `.closed`.
     func close(interrupting: Bool) {
         let abandoned: [Work] = condition.withLock {
             isClosed = true
@@ -81,7 +81,7 @@ final class SessionThreads: @unchecked Sendable {
         }
     }
 
-    /// With the lock held.
+    /// The caller must hold the lock.
     private func startThread() {
         threads += 1
         let number = threads
@@ -110,7 +110,8 @@ final class SessionThreads: @unchecked Sendable {
         if let session { drop(session, of: number) }
     }
 
-    /// Waits for work; nil when the thread shall end. An idle session of an older generation is closed on the way.
+    /// Blocks until there is work, or returns nil if the thread must exit. Closes an idle session that a reset has
+    /// outdated.
     private func next(closing session: SQLSession?, of sessionGeneration: Int) -> (Work, Int)? {
         condition.withLock {
             idle += 1

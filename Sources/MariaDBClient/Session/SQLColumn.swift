@@ -2,15 +2,15 @@ import CMariaDB
 
 /// A column of a result set, as the server describes it.
 public struct SQLColumn: Sendable, Hashable {
-    /// How a value is carried.
+    /// How a column's values are represented in a fetched row.
     public enum Kind: Sendable, Hashable {
-        /// `isLong`: of 64 bits.
+        /// An integer column. `isLong` means 64 bits (BIGINT).
         case integer(isUnsigned: Bool, isLong: Bool)
-        /// Up to 64 bits, the first one first.
+        /// A BIT column: up to 64 bits, big-endian.
         case bits
         case float
         case double
-        /// Exact digits.
+        /// A DECIMAL column, as exact digits in text.
         case decimal
         /// Dates and times, as the server prints them.
         case time
@@ -19,12 +19,12 @@ public struct SQLColumn: Sendable, Hashable {
         case json
         /// Bytes without a character set.
         case binary
-        /// The server's own form: the SRID in four bytes, then WKB.
+        /// A geometry in MariaDB's internal format: a four-byte SRID, then WKB.
         case geometry
     }
 
     public var name: String
-    /// As in a definition, without lengths: `BIGINT UNSIGNED`, `VARBINARY`, `UUID`.
+    /// The SQL type name without lengths, such as `BIGINT UNSIGNED`, `VARBINARY` or `UUID`.
     public var type: String
     public var kind: Kind
 
@@ -39,7 +39,7 @@ extension SQLColumn {
     init(_ field: MYSQL_FIELD) {
         name = SQLColumn.text(field.name, field.name_length)
         let isUnsigned = field.flags & UInt32(UNSIGNED_FLAG) != 0
-        // The number of the character set `binary`.
+        // 63 is the ID of the character set `binary`.
         let isBinary = field.charsetnr == 63
         let special = SQLColumn.attribute(field, MARIADB_FIELD_ATTR_DATA_TYPE_NAME)
         func integer(_ name: String, isLong: Bool = false) -> (String, Kind) {
@@ -79,7 +79,7 @@ extension SQLColumn {
             }
     }
 
-    /// What the server adds to a type: `uuid`, `inet6`, `point`; `json` as a format.
+    /// Reads MariaDB's extended column metadata: a type name such as `uuid`, `inet6` or `point`, or the format `json`.
     private static func attribute(_ field: MYSQL_FIELD, _ kind: mariadb_field_attr_t) -> String? {
         var value = MARIADB_CONST_STRING()
         let missing = withUnsafePointer(to: field) { mariadb_field_attr(&value, $0, kind) }

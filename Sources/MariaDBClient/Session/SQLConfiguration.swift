@@ -1,7 +1,7 @@
 /// Where a MariaDB server is and how to log in to it.
 public struct SQLConfiguration: Sendable, Hashable {
     public enum Address: Sendable, Hashable, CustomStringConvertible {
-        /// A socket file; the server may take the OS user's name as proof (`unix_socket` authentication).
+        /// A Unix socket, on which the server may authenticate the OS user (`unix_socket` authentication).
         case unix(_ path: String)
         case tcp(host: String, port: Int)
 
@@ -13,9 +13,9 @@ public struct SQLConfiguration: Sendable, Hashable {
         }
     }
 
-    /// Encryption of a TCP connection.
+    /// The TLS options of a TCP connection to MariaDB.
     public struct TLS: Sendable, Hashable {
-        /// A PEM file of trusted authorities; nil takes the server's certificate as it comes.
+        /// A PEM file of trusted CAs; nil accepts the server's certificate as presented.
         public var authorities: String?
         /// Whether the certificate must name the host and be signed by one of `authorities`.
         public var verifiesServer: Bool
@@ -32,16 +32,16 @@ public struct SQLConfiguration: Sendable, Hashable {
     /// The default schema.
     public var database: String?
     public var tls: TLS?
-    /// Bounds the connection and the wait for the server's greeting. libmariadb counts in seconds: rounded up.
+    /// The timeout for connecting and for the server's greeting. Rounded up to whole seconds for libmariadb.
     public var connectTimeout: Duration
-    /// How long one read from the server may last; nil waits for ever, as a commit that waits for its quorum must.
+    /// The timeout for one read from the server. Nil waits forever, as a commit that waits for the quorum must.
     public var readTimeout: Duration?
     public var writeTimeout: Duration?
-    /// The largest packet, thus row, that is taken from the server; nil for libmariadb's own bound of 1 GiB.
+    /// The largest packet, and thus row, accepted from the server; nil for libmariadb's default of 1 GiB.
     public var packetBytesMax: Int?
-    /// Requested in the handshake. Results are always decoded as UTF-8.
+    /// The character set requested in the handshake. Results are always decoded as UTF-8.
     public var characterSet = "utf8mb4"
-    /// Run in order after each login, before the session is handed out.
+    /// Statements that run in order after each login, before the session is used.
     public var initStatements: [String]
 
     public init(
@@ -61,7 +61,7 @@ public struct SQLConfiguration: Sendable, Hashable {
     }
 }
 
-/// Never shows the password.
+/// Keeps the password out of logs and debug output.
 extension SQLConfiguration: CustomStringConvertible, CustomDebugStringConvertible, CustomReflectable {
     public var debugDescription: String { description }
     public var customMirror: Mirror { Mirror(self, children: ["login": description]) }
@@ -70,8 +70,8 @@ extension SQLConfiguration: CustomStringConvertible, CustomDebugStringConvertibl
 
     private static let gtidTracking = "SET SESSION session_track_system_variables = 'last_gtid'"
 
-    /// The same, with each answer to a write carrying its GTID (`last_gtid` in ``SQLResult/trackedVariables``): one round
-    /// trip less than asking for it.
+    /// A copy that makes the server return each write's GTID (`last_gtid` in ``SQLResult/trackedVariables``), which
+    /// saves a round trip.
     public func trackingLastGTID() -> SQLConfiguration {
         var configuration = self
         if !tracksLastGTID { configuration.initStatements.append(SQLConfiguration.gtidTracking) }

@@ -11,20 +11,20 @@ public struct SQLError: Error, Sendable, Hashable, CustomStringConvertible {
         case closed
         /// The server answered with an error.
         case server
-        /// The connection broke while a statement was under way: whether it was executed is unknown.
+        /// The connection was lost while a statement was in flight, so its outcome is unknown.
         case lost
-        /// No answer in time: whether it was executed is unknown.
+        /// The server did not respond in time, so the statement's outcome is unknown.
         case timeout
-        /// The caller's task was cancelled while the work was under way: whether it was executed is unknown.
+        /// The caller's task was cancelled while a statement was in flight, so its outcome is unknown.
         case cancelled
-        /// The client library or the arguments are at fault; the server was not asked.
+        /// An error in the client library or the arguments. Nothing was sent to the server.
         case client
     }
 
     public var kind: Kind
-    /// MariaDB's error number, or libmariadb's (2000 and up); 0 when neither spoke.
+    /// MariaDB's error number, or libmariadb's (2000 and up); 0 if the error came from neither.
     public var errno: UInt32
-    /// Five characters; `HY000` when nothing better is known.
+    /// The five-character SQLSTATE; `HY000` if there is no specific one.
     public var sqlState: String
     public var message: String
 
@@ -61,7 +61,7 @@ public struct SQLError: Error, Sendable, Hashable, CustomStringConvertible {
 extension SQLError {
     /// Whether a table's files are damaged or missing.
     public var isDamage: Bool {
-        // 1030 is any error of the engine: 180 and 194 are a corrupt index and a missing tablespace.
+        // 1030 wraps any storage engine error. 180 is a corrupt index, and 194 a missing tablespace.
         kind == .server
             && ([1033, 1034, 1194, 1696, 1712, 1877, 1932].contains(errno)
                 || errno == 1030 && ["error 180 ", "error 194 "].contains { message.firstRange(of: $0) != nil })

@@ -1,6 +1,6 @@
 import CMariaDB
 
-/// Bound values in the form libmariadb wants: one block of memory that outlives the execution.
+/// A prepared statement's parameters as `MYSQL_BIND`s, backed by one allocation that must outlive the execution.
 final class SQLParameters {
     let binds: UnsafeMutableBufferPointer<MYSQL_BIND>
     private let storage: UnsafeMutableRawBufferPointer
@@ -23,7 +23,7 @@ final class SQLParameters {
         storage.deallocate()
     }
 
-    /// Bytes for a value in the block, a multiple of 8 so that the next one is aligned.
+    /// The storage size of a value, rounded up to 8 bytes so that the next value is aligned.
     private static func size(of value: SQLValue) -> Int {
         switch value {
         case .null: 0

@@ -1,14 +1,14 @@
-/// What one statement gave, wholly in memory. For results of unknown size use ``SQLSession/stream(_:row:)``.
+/// A statement's fully buffered result. For results of unknown size, use ``SQLSession/stream(_:row:)``.
 public struct SQLResult: Sendable, Hashable {
     /// The columns' names; empty for a statement without a result set.
     public var columns: [String]
     /// The values as text, in the order of `columns`; nil is NULL. Bytes that are not UTF-8 are replaced.
     public var rows: [[String?]]
     public var affectedRows: UInt64
-    /// The first AUTO_INCREMENT value that the statement made; 0 when it made none.
+    /// The first AUTO_INCREMENT value that the statement generated; 0 if there was none.
     public var lastInsertID: UInt64
     public var warnings: Int
-    /// System variables that the server says changed, of those that the session tracks (`session_track_system_variables`).
+    /// The tracked system variables (`session_track_system_variables`) that the server reported as changed.
     public var trackedVariables: [String: String]
 
     public init(
@@ -26,7 +26,7 @@ public struct SQLResult: Sendable, Hashable {
     /// The first value of the first row; nil when there is none or it is NULL.
     public var scalar: String? { rows.first?.first ?? nil }
 
-    /// The rows as dictionaries by column name, NULL values left out. Of columns with one name the last is kept.
+    /// The rows as dictionaries keyed by column name, without NULL values. If names repeat, the last column wins.
     public var dictionaries: [[String: String]] {
         rows.map { row in
             var entry: [String: String] = [:]

@@ -7,7 +7,7 @@ extension SQLSession {
         }
         setOptions(of: handle, configuration)
         let connected: UnsafeMutablePointer<MYSQL>?
-        // Statements one at a time: what a caller composes can then never end in a second statement.
+        // CLIENT_MULTI_STATEMENTS stays off, so that composed SQL can never smuggle in a second statement.
         let flags = UInt(CLIENT_MULTI_RESULTS)
         switch configuration.address {
         case .unix(let path):
@@ -59,7 +59,7 @@ extension SQLSession {
         }
     }
 
-    /// For options that libmariadb reads as one `my_bool` byte.
+    /// Sets an option that libmariadb reads as one `my_bool` byte.
     private static func setFlag(_ handle: UnsafeMutablePointer<MYSQL>, _ option: mysql_option, _ value: Bool) {
         withUnsafePointer(to: UInt8(value ? 1 : 0)) { _ = mysql_options(handle, option, $0) }
     }

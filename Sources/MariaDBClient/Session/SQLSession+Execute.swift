@@ -1,8 +1,8 @@
 import CMariaDB
 
 extension SQLSession {
-    /// Prepares `sql`, binds one value to each `?`, executes it and reads all of its answer. Values of the result come as
-    /// text, as libmariadb converts them.
+    /// Runs `sql` as a prepared statement with one value per `?`, and buffers the whole result. libmariadb converts its
+    /// values to text.
     @discardableResult
     public func execute(_ sql: String, _ parameters: [SQLValue]) throws(SQLError) -> SQLResult {
         let began = ContinuousClock.now
@@ -52,7 +52,7 @@ extension SQLSession {
     func failure(
         of statement: UnsafeMutablePointer<MYSQL_STMT>, since began: ContinuousClock.Instant
     ) -> SQLError {
-        // What goes wrong between two rows is noted at the connection only.
+        // libmariadb records an error between two rows on the connection only, not on the statement.
         if mysql_stmt_errno(statement) == 0, let handle = statement.pointee.mysql {
             return failure(of: handle, since: began)
         }

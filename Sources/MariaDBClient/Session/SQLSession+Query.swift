@@ -1,14 +1,14 @@
 import CMariaDB
 
 extension SQLSession {
-    /// Runs one statement in the text protocol and reads all of its answer. Of several result sets (CALL) the first is
-    /// returned, with the counters of the last answer.
+    /// Runs one statement in the text protocol and buffers its result. With several results (CALL), it returns the rows
+    /// of the first and the counters of the last.
     @discardableResult
     public func query(_ sql: String) throws(SQLError) -> SQLResult {
         try query { SQLSession.send(sql, $0) }
     }
 
-    /// The same for a statement in whatever character set the session has (`character_set_client`).
+    /// Runs a statement that is given as raw bytes in the session's `character_set_client`.
     @discardableResult
     public func query(bytes: [UInt8]) throws(SQLError) -> SQLResult {
         try query { handle in
@@ -38,9 +38,9 @@ extension SQLSession {
         return result
     }
 
-    /// Runs one statement and hands over its rows one by one as they arrive, without holding the result. The server is
-    /// held back while `row` works. Only the first result set's rows are handed over.
-    /// - Returns: the columns' names.
+    /// Runs one statement and streams the rows of its first result set to `row`, without buffering. A slow callback
+    /// applies backpressure to the server.
+    /// - Returns: The column names.
     @discardableResult
     public func stream(
         _ sql: String, row body: (borrowing SQLRow) throws(SQLError) -> Void
@@ -66,7 +66,7 @@ extension SQLSession {
         }
     }
 
-    /// Sends a statement and goes through its answers. `result` gets each result set, or nil for an answer without one.
+    /// Sends a statement and iterates over its results. `result` receives each result set, or nil for an OK packet.
     private func run(
         _ send: (UnsafeMutablePointer<MYSQL>) -> CInt,
         result body: (UnsafeMutablePointer<MYSQL_RES>?) throws(SQLError) -> Void,
@@ -84,7 +84,7 @@ extension SQLSession {
             } catch {
                 firstError = error
             }
-            // Freeing reads what the body left of the result, so that the session stays usable.
+            // `mysql_free_result` drains unread rows, which keeps the session usable.
             if let set { mysql_free_result(set) }
             counters(handle, set != nil)
             let next = mysql_next_result(handle)

@@ -1,13 +1,12 @@
 import CMariaDB
 
 extension SQLSession {
-    /// Prepares `sql`, binds the values, and hands over the rows one by one as they arrive, each value as the server carries it.
-    /// The server is held back while `row` works.
-    /// - Parameters:
-    ///   - columns: called once before the rows; not for a statement without a result set.
-    ///   - row: returns whether it wants more. If not, the connection is cut, since the rest would have to be read: the session is
-    ///     lost.
-    /// - Returns: whether there was a result set.
+    /// Runs `sql` as a prepared statement and streams its rows with typed values. A slow callback applies backpressure
+    /// to the server.
+    ///
+    /// `columns` is called once before the rows, if there is a result set. `row` returns whether to continue. Stopping
+    /// early discards the session, because the remaining rows would have to be drained.
+    /// - Returns: Whether there was a result set.
     @discardableResult
     public func rows(
         _ sql: String, _ parameters: [SQLValue], columns: ([SQLColumn]) throws(SQLError) -> Void,
@@ -41,13 +40,13 @@ extension SQLSession {
                 }
             }
         } catch {
-            // What is left of the result would have to be read first.
+            // Reusing the session would require draining the rest of the result.
             if error.kind != .server { discard() }
             throw error
         }
     }
 
-    /// Cuts the connection; the session is not used again.
+    /// Disconnects the session and marks it as lost, so that no pool reuses it.
     public func discard() {
         isLost = true
         interrupt()

@@ -1,21 +1,21 @@
 import CMariaDB
 import Synchronization
 
-/// One login at a MariaDB server, through libmariadb. Every call blocks its thread: never call it from a Swift task; use
-/// ``SQLRunner`` or ``SQLPool``, which have threads of their own.
+/// A connection to a MariaDB server through libmariadb. Every call blocks its thread, so never use it from a Swift
+/// task: use ``SQLRunner`` or ``SQLPool``, which have their own threads.
 ///
-/// Unchecked: a session has one owner at a time, and its owner hands it on only between calls (the pool does so under a
-/// lock). Only ``interrupt()`` may be called from any thread.
+/// Unchecked: a session has one owner at a time and changes owner only between calls (the pool does so under a lock).
+/// Only ``interrupt()`` may be called from any thread.
 public final class SQLSession: @unchecked Sendable {
     public let configuration: SQLConfiguration
-    /// Nil once closed.
+    /// libmariadb's connection handle; nil once the session is closed.
     private(set) var handle: UnsafeMutablePointer<MYSQL>?
     private let socket: SessionSocket
     public let openedAt = ContinuousClock.now
     /// Set by an error after which the connection cannot be used.
     public internal(set) var isLost = false
 
-    /// Whatever the server's defaults are, a statement commits by itself.
+    /// Enables plain autocommit, regardless of the server's defaults.
     private static let autocommit = "SET SESSION completion_type = 'NO_CHAIN', autocommit = 1"
 
     /// Connects, logs in and runs the initial statements.
@@ -39,10 +39,10 @@ public final class SQLSession: @unchecked Sendable {
 
     deinit { close() }
 
-    /// The server's number for this connection, as in SHOW PROCESSLIST; 0 once closed.
+    /// The connection ID, as in SHOW PROCESSLIST; 0 once the session is closed.
     public var threadID: UInt { handle.map { mysql_thread_id($0) } ?? 0 }
 
-    /// The server's version as it gave it in its greeting.
+    /// The version string from the server's handshake.
     public var serverVersion: String { handle.map { String(cString: mysql_get_server_info($0)) } ?? "" }
 
     /// Whether the next statement can be tried: open, never lost, and the server has not hung up. Costs one system call.
@@ -59,7 +59,7 @@ public final class SQLSession: @unchecked Sendable {
         guard mysql_ping(handle) == 0 else { throw failure(of: handle, since: began) }
     }
 
-    /// The name of a table, column or account between backquotes.
+    /// Quotes the name of a table, column or account with backticks.
     public static func quoted(_ name: some StringProtocol) -> String {
         "`" + name.split(separator: "`", omittingEmptySubsequences: false).joined(separator: "``") + "`"
     }
@@ -80,11 +80,11 @@ public final class SQLSession: @unchecked Sendable {
         }
     }
 
-    /// Cuts the connection, from any thread: a call that waits for the server returns at once with ``SQLError/Kind/lost``.
-    /// The server is not asked to stop: a commit that waits for its quorum goes on waiting (a KILL would let it through).
+    /// Shuts the socket down, from any thread. A blocked call returns at once with ``SQLError/Kind/lost``. The
+    /// statement is not killed, because a KILL would release a commit that waits for the quorum.
     public func interrupt() { socket.cut() }
 
-    /// Says goodbye and closes; may be called twice.
+    /// Sends COM_QUIT and closes the connection. Idempotent.
     public func close() {
         guard let open = handle else { return }
         handle = nil
@@ -92,7 +92,7 @@ public final class SQLSession: @unchecked Sendable {
         socket.close()
     }
 
-    /// What the last answer says of tracked system variables; they come in pairs of a name and a value.
+    /// The tracked system variables in the last OK packet. libmariadb returns names and values alternately.
     func trackedVariables(of handle: UnsafeMutablePointer<MYSQL>) -> [String: String] {
         guard handle.pointee.server_status & UInt32(SERVER_SESSION_STATE_CHANGED) != 0 else { return [:] }
         var variables: [String: String] = [:]
@@ -133,7 +133,7 @@ public final class SQLSession: @unchecked Sendable {
         return error
     }
 
-    /// Errors of libmariadb that mean a broken connection, and the server's own farewells.
+    /// Classifies an error number. Both libmariadb and the server have errors that mean a lost connection.
     private static func kind(of errno: UInt32, after elapsed: Duration, readTimeout: Duration?) -> SQLError.Kind {
         switch Int32(errno) {
         case CR_SERVER_GONE_ERROR, CR_SERVER_LOST, CR_SERVER_LOST_EXTENDED:
@@ -168,7 +168,7 @@ enum ClientLibrary {
 /// A second descriptor of a session's socket. libmariadb closes its own whenever it likes; through this one any thread may
 /// cut the connection without hitting a descriptor that has been reused.
 final class SessionSocket: Sendable {
-    /// -1 once closed.
+    /// The duplicated file descriptor; -1 once closed.
     private let descriptor: Mutex<Int32>
 
     init(duplicating original: Int32) { descriptor = Mutex(dup(original)) }
@@ -182,7 +182,8 @@ final class SessionSocket: Sendable {
         }
     }
 
-    /// Whether an idle connection still stands: the server says nothing unasked, so anything to read is a farewell.
+    /// Whether an idle connection is still alive. The server sends nothing unsolicited, so readable data means a
+    /// disconnect.
     var isQuiet: Bool {
         descriptor.withLock { descriptor in
             guard descriptor >= 0 else { return false }

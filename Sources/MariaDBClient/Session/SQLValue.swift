@@ -4,11 +4,11 @@ public enum SQLValue: Sendable, Hashable {
     case int64(Int64)
     case uint64(UInt64)
     case double(Double)
-    /// An exact number as text, `-12345678901234567890.5`; DECIMAL to the server.
+    /// A DECIMAL value as exact text, such as `-12345678901234567890.5`.
     case decimal(String)
-    /// Sent in the session's character set, utf8mb4.
+    /// A string, sent in the session's character set, utf8mb4.
     case string(String)
-    /// Sent as binary, without a character set.
+    /// A binary string, sent without a character set.
     case bytes([UInt8])
 }
 

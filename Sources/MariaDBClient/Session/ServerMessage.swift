@@ -1,8 +1,9 @@
 import Foundation
 
-/// The text of a server's error, for logs and for people who may not see what is in the tables.
+/// Redacts MariaDB error messages for logs and for users who may not see table data.
 public enum ServerMessage {
-    /// Values of rows are left out, and statements are cut at their first literal: it may be a password or a customer's data.
+    /// Removes row values, and truncates quoted statements at their first literal, which may be a password or customer
+    /// data.
     public static func withoutLiterals(_ text: String) -> String {
         let value = /(Duplicate entry|value:) '.*?(' for (?:key|column|function)|$)/.dotMatchesNewlines()
         let text = text.replacing(value) { "\($0.1) '…\($0.2)" }
@@ -14,7 +15,7 @@ public enum ServerMessage {
         guard let start = text.range(of: marker)?.upperBound,
             let quote = text[start...].firstIndex(where: isQuote)
         else { return nil }
-        // Otherwise it is the quote that ends the message, or only a line number follows.
+        // The last quote in the message closes the quoted statement and starts no literal.
         return text[quote...].dropFirst().contains(where: isQuote) ? quote : nil
     }
 

@@ -2,9 +2,11 @@ import ClusterCore
 import Foundation
 import MariaDBClient
 
-/// Asks a MariaDB server how it is. The statements here do not wait while commits wait for their quorum, when much else does.
+/// Queries a MariaDB server's state. Unless noted, these statements do not block behind commits that wait for the
+/// quorum, as many others do.
 public enum DatabaseProbe {
-    /// Five statements, a fraction of a millisecond on a healthy server. Blocks: call it from a runner's thread.
+    /// Reads the server's state with five statements, in under a millisecond if it is healthy. Blocks: call it on a
+    /// ``SQLRunner``'s thread.
     public static func observe(_ session: SQLSession) throws(SQLError) -> DatabaseObservation {
         let variables = try ServerAnswer(
             session.query(
@@ -36,7 +38,7 @@ public enum DatabaseProbe {
             refusesClients: status.counter("Threads_connected") >= max(1, variables.counter("max_connections") as Int))
     }
 
-    /// The same through a runner, whose deadline bounds it.
+    /// Reads the server's state on the runner's thread, within the deadline.
     public static func observe(
         _ runner: SQLRunner, deadline: Duration? = nil
     ) async throws(SQLError) -> DatabaseObservation {
@@ -67,13 +69,13 @@ public enum DatabaseProbe {
         ).scalar == "1"
     }
 
-    /// All replica channels. Waits for a STOP SLAVE under way.
+    /// The status of all replica channels. Blocks while a STOP SLAVE is in progress.
     public static func replicaChannels(_ session: SQLSession) throws(SQLError) -> [ReplicaChannel] {
         try session.query("SHOW ALL SLAVES STATUS").dictionaries.map { ReplicaChannel($0) }
     }
 
-    /// Application tables that another engine than InnoDB keeps: their rows are not held back until the quorum, nor undone
-    /// after a crash. Opens every table's definition, so ask seldom, and not while commits wait.
+    /// Lists application tables that do not use InnoDB. Their writes are visible before the quorum has them, and are
+    /// not undone after a crash. This opens every table definition, so call it rarely, and not while commits wait.
     public static func nonTransactionalTables(
         _ session: SQLSession, limit: Int = 100
     ) throws(SQLError) -> [ForeignTable] {
@@ -86,7 +88,7 @@ public enum DatabaseProbe {
         ).rows.map { ForeignTable(schema: $0[0] ?? "", name: $0[1] ?? "", engine: $0[2] ?? "") }
     }
 
-    /// How long somebody's FLUSH TABLES WITH READ LOCK, or a backup, has kept a session from writing, in seconds; 0 while none waits.
+    /// The longest time that a session has been blocked by FLUSH TABLES WITH READ LOCK or a backup lock; 0 if none is.
     public static func backupLockSeconds(_ session: SQLSession) throws(SQLError) -> Int {
         let longest = try session.query(
             "SELECT MAX(TIME) FROM information_schema.PROCESSLIST WHERE STATE = 'Waiting for backup lock'"
@@ -94,7 +96,8 @@ public enum DatabaseProbe {
         return longest.flatMap { Int($0) } ?? 0
     }
 
-    /// What a line of `SHOW GRANTS` allows beyond any application's needs: other accounts, files of the host, writes despite `read_only`.
+    /// The global privileges in a `SHOW GRANTS` line that no application needs: managing accounts, accessing host
+    /// files, and bypassing `read_only`.
     public static func excess(inGrant grant: String) -> [String] {
         let excessive: Set<String> = [
             "ALL PRIVILEGES", "READ ONLY ADMIN", "READ_ONLY ADMIN", "SUPER", "FILE", "CREATE USER",
@@ -104,7 +107,7 @@ public enum DatabaseProbe {
             .map { String($0.drop { $0 == " " }) }.filter { excessive.contains($0) }
     }
 
-    /// Global variables by name; those the server does not have are missing.
+    /// Reads global variables with SHOW GLOBAL VARIABLES. Names that the server lacks are omitted.
     public static func variables(
         _ session: SQLSession, _ names: some Sequence<String>
     ) throws(SQLError) -> [String: String] {
@@ -116,7 +119,8 @@ public enum DatabaseProbe {
         return pairs(rows)
     }
 
-    /// The values of these global variables, also while commits wait. Those that the server does not know are taken out of `names`.
+    /// Reads global variables without blocking behind waiting commits. Names that the server lacks are removed from
+    /// `names`.
     public static func values(_ session: SQLSession, _ names: inout [String]) throws(SQLError) -> [String: String] {
         while !names.isEmpty {
             let list = names.map { "@@global.\($0) AS \($0)" }.joined(separator: ", ")
@@ -138,12 +142,13 @@ public enum DatabaseProbe {
         try session.query("SELECT DISTINCT dl FROM mysql.plugin ORDER BY dl").rows.compactMap { $0[0] }
     }
 
-    /// Loads all plugins of a library. The server keeps that, and does not replicate it.
+    /// Runs INSTALL SONAME, which persists on this server but is not replicated.
     public static func install(_ library: String, _ session: SQLSession) throws(SQLError) {
         try session.query("INSTALL SONAME '\(try session.escape(library))'")
     }
 
-    /// With WHERE the server would count the accounts, too, for which it waits while a `CREATE USER` waits for its quorum.
+    /// Reads status variables with LIKE. With WHERE, the server would also count the accounts, which blocks while a
+    /// `CREATE USER` waits for the quorum.
     public static func status(_ session: SQLSession, like patterns: String...) throws(SQLError) -> [String: String] {
         var values: [String: String] = [:]
         for pattern in patterns {
@@ -160,7 +165,7 @@ public enum DatabaseProbe {
     }
 }
 
-/// A table outside InnoDB.
+/// A table whose storage engine is not InnoDB.
 public struct ForeignTable: Sendable, Hashable, CustomStringConvertible {
     public var schema: String
     public var name: String
@@ -169,7 +174,7 @@ public struct ForeignTable: Sendable, Hashable, CustomStringConvertible {
     public var description: String { "\(schema).\(name) (\(engine))" }
 }
 
-/// Values by name, with an error that says which one is not as expected.
+/// Parses server variables by name, with errors that name the missing or malformed variable.
 struct ServerAnswer {
     private let values: [String: String]
 
@@ -194,8 +199,8 @@ struct ServerAnswer {
         try parsed(name) { Number($0) }
     }
 
-    /// `FLUSH STATUS` resets counters that are decremented later, and others run backwards when the clock does. Then they say 18446744073709551615.
-    /// One such value must not hide the others, so what makes no sense counts as 0.
+    /// Reads a status counter, treating nonsense as 0 so that one bad value does not fail the probe. Counters wrap to
+    /// 18446744073709551615 when they are decremented after `FLUSH STATUS`, or when the clock is set back.
     func counter<Number: FixedWidthInteger>(_ name: String) -> Number {
         values[name].flatMap { Int64($0) }.flatMap { Number(exactly: $0) } ?? 0
     }

@@ -1,7 +1,7 @@
 import ClusterCore
 import MariaDBClient
 
-/// One line of SHOW ALL SLAVES STATUS. What a version does not tell stays nil or empty.
+/// One row of SHOW ALL SLAVES STATUS. Columns that a server version lacks are nil or empty.
 public struct ReplicaChannel: Sendable, Hashable {
     public enum IOState: String, Sendable, Hashable {
         case running = "Yes"
@@ -15,27 +15,27 @@ public struct ReplicaChannel: Sendable, Hashable {
         public var message: String
     }
 
-    /// Empty for the default channel.
+    /// The channel's `Connection_name`; empty for the default channel.
     public var name: String
     public var source: String
     public var io: IOState
     public var isApplying: Bool
     public var ioFailure: Failure?
     public var sqlFailure: Failure?
-    /// Nil when the server does not know, as when it is stopped.
+    /// `Seconds_Behind_Master`; nil if the server does not know it, as when replication is stopped.
     public var secondsBehind: UInt64?
-    /// `Gtid_IO_Pos`: received, not necessarily applied.
+    /// `Gtid_IO_Pos`: the position that the channel has received, but not necessarily applied.
     public var receivedPosition: GTIDPosition?
-    /// `Gtid_Slave_Pos`
+    /// `Gtid_Slave_Pos`: the position that the channel has applied.
     public var appliedPosition: GTIDPosition?
     public var ioStateText: String
     public var sqlStateText: String
 
     public var isRunning: Bool { io == .running && isApplying }
-    /// Not `map(Double.init)`: that takes the bits of the number, and 12 s become 6e-323 s.
+    /// The lag as a `Double`. `map(Double.init)` would pick `init(bitPattern:)` and turn 12 s into 6e-323 s.
     public var lagSeconds: Double? { secondsBehind.map { Double($0) } }
 
-    /// Reads a row by its column names.
+    /// Parses a row of SHOW ALL SLAVES STATUS, keyed by column name.
     public init(_ row: [String: String]) {
         name = row["Connection_name"] ?? ""
         source = "\(row["Master_Host"] ?? ""):\(row["Master_Port"] ?? "")"

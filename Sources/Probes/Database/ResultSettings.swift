@@ -1,6 +1,7 @@
 import MariaDBClient
 
-/// The global settings that change what a query returns. A server answers in another's place only if they are equal. (I17)
+/// The global variables that affect query results. A server may serve reads in place of another only if these match.
+/// (I17)
 public struct ResultSettings: Sendable, Hashable {
     public var values: [String: String]
 
@@ -26,7 +27,7 @@ public struct ResultSettings: Sendable, Hashable {
             + "CONCAT_WS(',', \(offsets.joined(separator: ", "))) AS time_zone"
     }()
 
-    /// Nil for a release that lacks one of the variables. Blocks, but never behind a commit.
+    /// Reads the variables, or returns nil if the server's release lacks one. Blocks, but never behind a commit.
     public static func read(_ session: SQLSession) throws(SQLError) -> ResultSettings? {
         var values: [String: String]
         do throws(SQLError) { values = try session.query(query).dictionaries.first ?? [:] } catch {
@@ -37,7 +38,7 @@ public struct ResultSettings: Sendable, Hashable {
         return ResultSettings(values)
     }
 
-    /// `60,60,60,60` → `UTC+1:00`
+    /// Formats a time zone's sampled offsets in minutes: `60,60,60,60` becomes `UTC+1:00`.
     private static func describeZone(minutes: String) -> String {
         let offsets = minutes.split(separator: ",").compactMap { Int($0) }.map { offset in
             "UTC\(offset < 0 ? "-" : "+")\(abs(offset) / 60):\(abs(offset) % 60 < 10 ? "0" : "")\(abs(offset) % 60)"
@@ -45,13 +46,14 @@ public struct ResultSettings: Sendable, Hashable {
         return Set(offsets).count == 1 ? offsets[0] : offsets.joined(separator: "/")
     }
 
-    /// Equal on servers with equal settings (FNV-1a).
+    /// An FNV-1a hash of the settings, for comparing them between servers.
     public var digest: String {
         let bytes = values.sorted { $0.key < $1.key }.flatMap { "\($0.key)=\($0.value)\n".utf8 }
         return String(bytes.reduce(UInt32(0x811C_9DC5)) { ($0 ^ UInt32($1)) &* 0x0100_0193 }, radix: 16)
     }
 
-    /// As `time_zone is 'UTC+9:00' instead of 'UTC+0:00'`. A setting that only one release has is left out.
+    /// Describes each differing setting, like `time_zone is 'UTC+9:00' instead of 'UTC+0:00'`. Settings that only one
+    /// server has are ignored.
     public func differences(from other: ResultSettings) -> [String] {
         values.sorted { $0.key < $1.key }.compactMap { name, value in
             guard let expected = other.values[name], expected != value else { return nil }

@@ -29,7 +29,7 @@ public struct ServerVersion: Sendable, Hashable, Comparable, CustomStringConvert
 
     public var description: String { "\(major).\(minor).\(patch)" }
 
-    /// `10.11`: the releases of a series read each other's data directories.
+    /// A MariaDB release series, such as `10.11`. Releases in one series can read each other's data directories.
     public struct Series: Sendable, Hashable, Comparable, CustomStringConvertible {
         public var major: Int
         public var minor: Int

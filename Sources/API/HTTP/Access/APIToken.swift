@@ -35,6 +35,6 @@ public struct APIToken: Sendable, CustomStringConvertible {
 
     public var description: String { "***" }
 
-    /// Takes the same time wherever the first difference lies; a difference in length may show.
+    /// Compares in constant time. Only a difference in length may be observable.
     func matches(_ candidate: some StringProtocol) -> Bool { ConstantTime.areEqual(bytes, Array(candidate.utf8)) }
 }

@@ -3,8 +3,9 @@ import Hummingbird
 import Logging
 import Synchronization
 
-/// Who did what, in the log: administration as notices, writes and queries at level debug, refusals as warnings of which there is one
-/// in ten seconds at most. The token's name stands there, never the token. Administration and refusals are in the history, too.
+/// The audit log of the HTTP API. It logs administration as notices, writes and queries at debug level, and denials as
+/// at most one warning in ten seconds. It logs a token's name, never its secret. Administration and denials also go to
+/// the node's history.
 final class AccessAudit: Sendable {
     private let refusals = Mutex(LogLimiter())
     private let journal: @Sendable (String) -> Void

@@ -1,14 +1,14 @@
 import HTTPTypes
 import Hummingbird
 
-/// Stops a request that may not do what the routes behind this do, or whose caller asks too often, and notes whose it is.
+/// Authorizes, rate-limits and audits each request to the routes behind it.
 struct AccessMiddleware: RouterMiddleware {
     typealias Context = APIContext
 
     let policy: AccessPolicy
     let act: AccessPolicy.Act
     let audit: AccessAudit
-    /// Nil without a limit.
+    /// Nil if rate limiting is disabled.
     let limiter: RateLimiter?
 
     func handle(
@@ -22,7 +22,7 @@ struct AccessMiddleware: RouterMiddleware {
         {
         case .failure(let problem):
             audit.refused(request, context, problem)
-            // Whoever guesses tokens is slowed down too.
+            // Denied requests count against the rate limit too, which slows down token guessing.
             try limit("address \(context.address ?? "")")
             throw problem
         case .success(let principal):
@@ -40,7 +40,8 @@ struct AccessMiddleware: RouterMiddleware {
         }
     }
 
-    /// Status is never limited: watching must go on when an application runs wild. Members have counted what they pass on.
+    /// Applies the rate limit. Status requests are exempt, so that monitoring works while an application floods the
+    /// API. Forwarded requests were already counted by the forwarding member.
     private func limit(_ principal: Principal, _ context: APIContext) throws(Problem) {
         guard act != .read else { return }
         switch principal {

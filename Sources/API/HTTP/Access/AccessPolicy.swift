@@ -1,16 +1,16 @@
 import Foundation
 import HTTPTypes
 
-/// Who may do what. The decision depends on the request, the tokens and the time, and on nothing else.
+/// Authenticates and authorizes API requests. The decision depends only on the request, the tokens and the time.
 struct AccessPolicy: Sendable {
     enum Act: String, Sendable, Hashable, CaseIterable {
-        /// Reading status.
+        /// Permission to read status and metrics.
         case read
-        /// Reading rows.
+        /// Permission to read table rows.
         case query
-        /// Writing rows and schemas, taking identifiers.
+        /// Permission to write rows, run DDL and generate IDs.
         case write
-        /// Changing the cluster.
+        /// Permission to administer the cluster.
         case administer
 
         var role: APIRole {
@@ -25,18 +25,18 @@ struct AccessPolicy: Sendable {
 
     /// `api.token_file`'s secret; nil when none is configured.
     var token: APIToken?
-    /// Those that were made with `wolfscale token create`.
+    /// The tokens issued by `wolfscale token create`.
     var tokens = TokenDirectory()
-    /// What callers on this machine may do without a token; nil: nothing.
+    /// The role of local callers that send no token; nil denies them everything.
     var loopbackRole: APIRole?
-    /// What members of earlier releases say when they pass a request on.
+    /// The shared secret with which members of earlier releases authenticate forwarded requests.
     var clusterSecret: APIToken?
-    /// By which the others are known.
+    /// Verifies the per-request proofs on requests that other members forward.
     var passes: MemberPasses?
 
-    /// - Parameters:
-    ///   - authority: The host that the caller named, as in `Host`.
-    ///   - request: Method and path, for which a member's proof was made.
+    /// Returns the authenticated caller, or the reason to deny the request.
+    /// - Parameter authority: The value of the `Host` header.
+    /// - Parameter request: The method and path, which a forwarding member's proof covers.
     func decide(
         _ act: Act, peer: PeerAddress, authority: String? = nil, headers: HTTPFields, request: String = "",
         now: Date = Date()
@@ -78,7 +78,7 @@ struct AccessPolicy: Sendable {
             .unauthorized("Send the header `Authorization: Bearer …` with a token of `wolfscale token create`."))
     }
 
-    /// Nil when the request may go on.
+    /// The reason to deny a request; nil if it is allowed.
     func refusal(_ act: Act, peer: PeerAddress, authority: String? = nil, headers: HTTPFields) -> Problem? {
         switch decide(act, peer: peer, authority: authority, headers: headers) {
         case .success: nil
@@ -112,7 +112,7 @@ struct AccessPolicy: Sendable {
         }
     }
 
-    /// A browser names the page's origin when a page on this machine asks for rows or a change: that is not the user.
+    /// Guards against CSRF: a query or change with an `Origin` header comes from a web page, not from the local user.
     private func isFromUser(_ act: Act, _ headers: HTTPFields) -> Bool {
         switch act {
         case .read: true
@@ -120,15 +120,15 @@ struct AccessPolicy: Sendable {
         }
     }
 
-    /// A web server on this machine passes strangers' requests on, and usually says so.
+    /// Whether the headers show that a local reverse proxy forwarded the request for a remote client.
     private static func isForwarded(_ headers: HTTPFields) -> Bool { forwarding.contains { headers[$0] != nil } }
 
     private static let forwarding = [
         "Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-IP", "X-Client-IP", "Via",
     ].compactMap { HTTPField.Name($0) }
 
-    /// A web page can let its own name lead to this machine, and then read what this answers. It can't do that with an address, a
-    /// name without a dot, or this machine's name.
+    /// Guards against DNS rebinding: a web page can point its own domain at this host and read the responses. It cannot
+    /// do that with an IP address, a name without a dot, or this host's name.
     static func isOwnName(_ authority: String?, machine: String = machineName) -> Bool {
         guard let authority, !authority.hasPrefix("[") else { return true }
         let name = authority.prefix { $0 != ":" }.lowercased()
@@ -156,10 +156,10 @@ extension Problem {
 }
 
 extension HTTPField.Name {
-    /// Made with a key that one member gave another.
+    /// Authenticates a forwarded request by an HMAC with the key that the receiving member gave the sender.
     static let memberProof = HTTPField.Name("Wolfscale-Member-Proof")!
-    /// What the members share. Only between members, one of which runs an earlier release.
+    /// Carries the shared cluster secret. Used only between members of which one runs an earlier release.
     static let forwardSecret = HTTPField.Name("Wolfscale-Forward-Secret")!
-    /// The guard against a second hop.
+    /// Names the member that forwarded a request. A request with this header is never forwarded again.
     static let forwardedBy = HTTPField.Name("Wolfscale-Forwarded-By")!
 }

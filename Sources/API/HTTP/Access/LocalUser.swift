@@ -2,13 +2,14 @@ import CLinux
 import Glibc
 import NIOCore
 
-/// Who on this machine holds the other end of a connection, as the kernel knows it.
+/// The Unix user that owns the client end of a local connection, as the kernel reports it.
 struct LocalUser: Sendable, Equatable {
     let number: uid_t
 
     init(number: uid_t) { self.number = number }
 
-    /// Nil when the other end is closed, or on another machine. What the agent itself connects to its socket comes from another member.
+    /// Returns nil if the client has disconnected or is remote. A connection from the agent's own process counts as
+    /// remote, because it tunnels another member's request.
     init?(of channel: any Channel) async {
         guard let ours = channel.localAddress else { return nil }
         if ours.pathname != nil {
@@ -25,7 +26,7 @@ struct LocalUser: Sendable, Equatable {
         }
     }
 
-    /// Root and the agent's own user can read all its secrets anyway.
+    /// Whether this is root or the agent's own user, who can read all of the agent's secrets anyway.
     var ownsAgent: Bool { number == 0 || number == geteuid() }
 
     var name: String {

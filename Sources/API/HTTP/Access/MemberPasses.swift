@@ -2,18 +2,19 @@ import Cryptography
 import NIOCore
 import Synchronization
 
-/// How members know each other's requests when one passes a client's on to the leader.
+/// Authenticates client requests that a member forwards to the leader.
 ///
-/// Each member gives each of the others a key of its own, over their link. That link is encrypted and ends with the membership. A
-/// request carries a proof that was made with the key: it fits this request alone, works once, and only while its maker is a member.
+/// Each member gives every other member a separate key over their peer link, which is encrypted and ends with the
+/// membership. A forwarded request carries an HMAC proof made with that key. The proof is valid for that request only,
+/// once, and only while its sender is a member.
 public final class MemberPasses: Sendable {
     private struct State {
         var members: Set<UInt16> = []
-        /// Of the others, for requests to them.
+        /// The keys received from other members, for signing requests to them.
         var keys: [UInt16: Key] = [:]
-        /// Members that run an earlier release: they know the cluster's common secret only.
+        /// Members that run an earlier release and support only the shared cluster secret.
         var earlier: Set<UInt16> = []
-        /// Proofs that were used, by the age of their key.
+        /// The nonces of accepted proofs by key epoch, kept to reject replays.
         var used: [UInt64: Set<String>] = [:]
     }
 
@@ -23,7 +24,7 @@ public final class MemberPasses: Sendable {
         var isLinked: Bool
     }
 
-    /// A key is renewed after so many seconds, and taken for as long again.
+    /// Keys rotate at this interval, and remain valid for one more interval.
     private static let lifeSeconds: UInt64 = 30
 
     private let own: UInt16
@@ -31,7 +32,7 @@ public final class MemberPasses: Sendable {
     private let state = Mutex(State())
     private let seconds: @Sendable () -> UInt64
 
-    /// - Parameter seconds: a clock that never goes back.
+    /// - Parameter seconds: A monotonic clock.
     public init(
         own: UInt16, seconds: @escaping @Sendable () -> UInt64 = { NIODeadline.now().uptimeNanoseconds / 1_000_000_000 }
     ) {
@@ -39,17 +40,17 @@ public final class MemberPasses: Sendable {
         self.seconds = seconds
     }
 
-    // MARK: Between members
+    // MARK: Key exchange
 
-    /// What to tell `member`, and nobody else, with each report.
+    /// The current signing key for `member`. It is sent with each peer report, to that member only.
     public func key(for member: UInt16) -> String {
         let epoch = seconds() / Self.lifeSeconds
         return "\(epoch) " + Hexadecimal.text(key(of: member, epoch: epoch))
     }
 
-    /// - Parameters:
-    ///   - key: nil from a member that runs an earlier release.
-    ///   - isLinked: whether it takes requests over the members' links.
+    /// Stores the signing key that `member` sent.
+    /// - Parameter key: Nil if the member runs an earlier release.
+    /// - Parameter isLinked: Whether the member accepts API requests over the peer link.
     public func received(_ key: String?, from member: UInt16, isLinked: Bool = false) {
         let parts = key?.split(separator: " ") ?? []
         let known =
@@ -63,7 +64,7 @@ public final class MemberPasses: Sendable {
         }
     }
 
-    /// Who belongs to the cluster now.
+    /// Sets the current membership, and drops the keys of removed members.
     public func update(members: Set<UInt16>) {
         state.withLock { state in
             guard state.members != members else { return }
@@ -75,13 +76,13 @@ public final class MemberPasses: Sendable {
 
     // MARK: Requests
 
-    /// Whether a request may come, or go to `member`, with the common secret alone.
+    /// Whether any member runs an earlier release, so that the shared cluster secret must still be accepted.
     var hasEarlierMembers: Bool { state.withLock { !$0.earlier.isDisjoint(with: $0.members) } }
     func isEarlier(_ member: UInt16) -> Bool { state.withLock { $0.earlier.contains(member) } }
 
     public func isLinked(_ member: UInt16) -> Bool { state.withLock { $0.keys[member]?.isLinked == true } }
 
-    /// Nil while `member` has not told its key.
+    /// Signs a request to `member`. Returns nil until that member has sent its key.
     func proof(for request: String, to member: UInt16) -> String? {
         guard let key = state.withLock({ $0.keys[member] }) else { return nil }
         let said = "\(own) \(key.epoch) \(String(UInt64.random(in: 0 ... .max), radix: 16))"

@@ -1,14 +1,14 @@
 import NIOCore
 
-/// From where a request comes, as far as access is concerned.
+/// Where a request comes from, classified for access control.
 enum PeerAddress: Sendable, Hashable {
-    /// This machine: 127.0.0.0/8 or ::1.
+    /// A caller on this host: 127.0.0.0/8 or ::1.
     case loopback
-    /// Root or the agent's user, at the agent's socket.
+    /// Root or the agent's own user, connected to the agent's Unix socket.
     case owner
-    /// A reverse proxy on this machine, which asks for somebody else.
+    /// A reverse proxy on this host, acting for another client.
     case webServer
-    /// Anywhere else, or unknown.
+    /// A remote or unidentified caller.
     case elsewhere
 
     init(_ address: SocketAddress?) {
@@ -18,7 +18,7 @@ enum PeerAddress: Sendable, Hashable {
         }
     }
 
-    /// - Parameter text: numeric, as the system prints it; an IPv4 address in IPv6 clothes begins with `::ffff:`.
+    /// - Parameter text: A numeric IP address. An IPv4-mapped IPv6 address begins with `::ffff:`.
     static func isLoopback(_ text: String) -> Bool {
         if text == "::1" { return true }
         let plain = text.hasPrefix("::ffff:") ? text.dropFirst(7) : text[...]

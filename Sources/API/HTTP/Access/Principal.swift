@@ -1,14 +1,14 @@
-/// Whose request it is, once that is known.
+/// The authenticated identity behind an API request.
 enum Principal: Sendable, Hashable {
     /// The bearer of an issued token.
     case token(name: String, role: APIRole)
     /// The bearer of `api.token_file`'s secret, who may do everything.
     case secret
-    /// Somebody on this machine, without a token.
+    /// A local caller that sent no token.
     case loopback
-    /// Root or the agent's user, at the agent's socket.
+    /// Root or the agent's own user, connected to the agent's Unix socket.
     case owner
-    /// Another member, which has checked whose it is.
+    /// Another member, which authorized the request before forwarding it.
     case member
 
     var role: APIRole {
@@ -18,7 +18,7 @@ enum Principal: Sendable, Hashable {
         }
     }
 
-    /// For logs.
+    /// The caller's name in the audit log.
     var name: String {
         switch self {
         case .token(let name, _): name

@@ -1,10 +1,10 @@
 import NIOCore
 import Synchronization
 
-/// `api.rate_limit_per_second`: a bucket of tokens for each caller, who is a token's name or an address. One second's worth may come at
-/// once.
+/// Enforces `api.rate_limit_per_second` with a token bucket per caller (an API token's name or an IP address). The
+/// burst size is one second's worth of requests.
 final class RateLimiter: Sendable {
-    /// Callers remembered at once; beyond it the new ones share a bucket.
+    /// The maximum number of callers tracked. Further callers share one bucket.
     static let callersMax = 10_000
 
     private struct Bucket {
@@ -19,15 +19,14 @@ final class RateLimiter: Sendable {
     private let state = Mutex(State())
     private let perSecond: Double
 
-    /// - Parameter perSecond: above 0.
+    /// - Parameter perSecond: The requests allowed per caller and second. Must be positive.
     init(perSecond: Int) {
         precondition(perSecond > 0, "a limit of nothing would let nobody in")
         self.perSecond = Double(perSecond)
     }
 
-    /// Takes one request's token.
-    ///
-    /// - Returns: nil when it may go on, else after how many whole seconds it may.
+    /// Charges one request to the caller's bucket.
+    /// - Returns: Nil if the request is allowed, otherwise the whole seconds until a retry is.
     func secondsToWait(_ caller: String, now: NIODeadline = .now()) -> Int? {
         state.withLock { state in
             let key = place(for: caller, &state, now)
@@ -44,7 +43,7 @@ final class RateLimiter: Sendable {
 
     var callerCount: Int { state.withLock { $0.buckets.count } }
 
-    /// Who has been silent for a second has a full bucket again and need not be remembered.
+    /// Picks the caller's bucket. If the table is full, evicts callers idle for a second, whose buckets have refilled.
     private func place(for caller: String, _ state: inout State, _ now: NIODeadline) -> String {
         guard state.buckets.count >= Self.callersMax, state.buckets[caller] == nil else { return caller }
         if now - state.sweptAt >= .seconds(1) {

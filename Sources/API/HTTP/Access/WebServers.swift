@@ -1,20 +1,20 @@
 import Foundation
 import Synchronization
 
-/// Recognises reverse proxies on this machine that add no header, by the programs that the caller's user runs.
+/// Detects local reverse proxies that add no forwarding header, from the processes that the caller's Unix user runs.
 struct WebServers: Sendable {
-    /// The names of the programs that each user runs.
+    /// The names of the running processes of each Unix user.
     var programs: [uid_t: Set<String>]
 
-    /// Apache, Caddy, Traefik and Varnish say by themselves for whom they ask.
+    /// Proxies that add no forwarding header by default. Apache, Caddy, Traefik and Varnish add one.
     private static let silent: Set = ["nginx", "openresty", "angie", "haproxy", "envoy", "stunnel", "stunnel4"]
 
-    /// - Parameters:
-    ///   - user: nil when the kernel does not say it.
-    ///   - closes: whether the request has `Connection: close`, as those of nginx have.
+    /// Whether a loopback request probably comes from a reverse proxy.
+    /// - Parameter user: The caller's Unix user; nil if the kernel does not report it.
+    /// - Parameter closes: Whether the request has `Connection: close`, as nginx's upstream requests do.
     func passOn(as user: LocalUser?, closes: Bool) -> Bool {
         guard let user else { return programs.values.contains { !$0.isDisjoint(with: Self.silent) } }
-        // Root starts them, and their workers ask.
+        // Root runs only a proxy's master process. Requests come from its unprivileged workers.
         guard user.number != 0, let own = programs[user.number], !own.isDisjoint(with: Self.silent) else {
             return false
         }
@@ -24,7 +24,7 @@ struct WebServers: Sendable {
 
     private static let last = Mutex<(seen: WebServers, at: ContinuousClock.Instant)?>(nil)
 
-    /// At most a second old, and with the programs of `user`, if they can be seen.
+    /// The process list, cached for up to a second. It is read again early if it does not cover `user`.
     static func now(knowing user: LocalUser?) throws -> WebServers {
         try last.withLock { last in
             if let last, .now - last.at < .seconds(1), user.map({ last.seen.programs[$0.number] != nil }) ?? true {
@@ -42,7 +42,7 @@ struct WebServers: Sendable {
         for process in try FileManager.default.contentsOfDirectory(atPath: "/proc") where Int(process) != nil {
             let file = open("/proc/\(process)/status", O_RDONLY | O_CLOEXEC)
             if file < 0, errno == EMFILE || errno == ENFILE { throw POSIXError(.EMFILE) }
-            // It has ended, or is hidden.
+            // Skip a process that has exited or is hidden.
             guard file >= 0 else { continue }
             defer { close(file) }
             var bytes = [UInt8](repeating: 0, count: 512)

@@ -1,6 +1,6 @@
 /// A route as `GET /openapi.json` describes it. Every route has one: a test compares them with the router.
 struct APIOperation: Sendable {
-    /// What a caller must be allowed, as the document says it.
+    /// The authorization that a route requires. The raw value is its wording in the OpenAPI document.
     enum Need: String, Sendable {
         case nothing = "Open to everyone."
         case status = "On loopback as `api.loopback_role` says; otherwise a token."
@@ -11,7 +11,7 @@ struct APIOperation: Sendable {
         case administer =
             "On loopback as `api.loopback_role` says, and never for a page in a browser; otherwise an administrator's token."
 
-        /// The states with which a request is refused before it is looked at.
+        /// The HTTP status codes with which a request may be rejected before it is executed.
         var refusals: [Int] {
             switch self {
             case .nothing: []
@@ -26,26 +26,26 @@ struct APIOperation: Sendable {
         var name: String
         var place: Place
         var description: String
-        /// A JSON schema.
+        /// The parameter's JSON schema, as JSON text.
         var schema: String
     }
 
     var method: String
-    /// As the router has it: `/cluster/members/{id}`.
+    /// The router's path pattern, such as `/cluster/members/{id}`.
     var path: String
     var need: Need
     var summary: String
     var description = ""
     var parameters: [Parameter] = []
-    /// The name of the body's schema; nil for no body.
+    /// The name of the request body's schema; nil if the route takes no body.
     var body: String?
     var needsBody = true
-    /// The name of the answer's schema; nil for text.
+    /// The name of the response's schema; nil for a plain text response.
     var answer: String?
-    /// What is answered beside 200 and the need's refusals.
+    /// The route's error status codes, besides those of the access check.
     var failures: [Int] = []
 
-    /// `post/write/insert` becomes `postWriteInsert`.
+    /// The OpenAPI `operationId`: `POST /write/insert` becomes `postWriteInsert`.
     var identifier: String {
         let parts = path.split { "/.{}".contains($0) }.map { $0.prefix(1).uppercased() + $0.dropFirst() }
         return method.lowercased() + parts.joined()

@@ -1,8 +1,8 @@
 import MariaDBClient
 
 extension Problem {
-    /// What a failed write means to the client.
-    /// - Parameter id: the key that the row was given, by which the client can look it up later.
+    /// Maps the SQL error of a failed write to an HTTP problem.
+    /// - Parameter id: The inserted row's key, with which the client can check an unknown outcome.
     init(_ error: SQLError, id: RowID? = nil) {
         switch error.kind {
         case .connect:
@@ -36,7 +36,7 @@ extension Problem {
             id: id)
     }
 
-    /// By the error's number, and by its class where the number says nothing special.
+    /// Maps a server error by its error number, falling back to its SQLSTATE class.
     private static func server(_ error: SQLError) -> Problem {
         let detail = error.message
         switch error.errno {

@@ -1,9 +1,9 @@
 import Foundation
 import Hummingbird
 
-/// An error answer as RFC 9457 writes it, with MariaDB's error number and SQLSTATE where MariaDB spoke.
+/// An HTTP error response in RFC 9457 format, with MariaDB's error number and SQLSTATE for database errors.
 public struct Problem: Error, Sendable, Hashable, Codable {
-    /// What kinds there are; `type` is `urn:wolfscale:problem:` and one of these words.
+    /// The problem type. In JSON it is `urn:wolfscale:problem:` followed by the raw value.
     public enum Kind: String, Sendable, Hashable, Codable, CaseIterable {
         case badRequest = "bad-request"
         case unauthorized
@@ -59,15 +59,15 @@ public struct Problem: Error, Sendable, Hashable, Codable {
     public var kind: Kind
     public var title: String
     public var status: Int
-    /// What happened and what to do about it.
+    /// The error message for the client: what happened and what to do about it.
     public var detail: String
     public var errno: UInt32?
     public var sqlState: String?
-    /// The key that an insert of unknown outcome was given.
+    /// The primary key assigned to an insert whose outcome is unknown.
     public var id: RowID?
-    /// Which operation of a transaction it is about, from 0.
+    /// The zero-based index of the transaction's operation that failed.
     public var operation: Int?
-    /// Goes into the header `Retry-After`.
+    /// The value of the `Retry-After` header.
     public var retryAfterSeconds: Int?
 
     public init(

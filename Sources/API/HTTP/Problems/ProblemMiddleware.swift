@@ -1,7 +1,7 @@
 import Hummingbird
 import Logging
 
-/// Turns every error, of ours and of Hummingbird, into a problem answer.
+/// Converts every thrown error, including Hummingbird's own, into an RFC 9457 response.
 struct ProblemMiddleware: RouterMiddleware {
     typealias Context = APIContext
 

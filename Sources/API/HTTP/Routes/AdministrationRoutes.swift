@@ -3,7 +3,7 @@ import Foundation
 import Hummingbird
 import NIOCore
 
-/// `POST /cluster/members`, `DELETE /cluster/members/{id}`, `POST /cluster/members/{id}/rebuild`, `POST /cluster/switchover`.
+/// The routes that call ``ClusterAdministration``: membership, switchover, backups, imports, the bridge and orphans.
 struct AdministrationRoutes {
     let administration: any ClusterAdministration
     let intake: ChangeIntake
@@ -193,7 +193,7 @@ struct AdministrationRoutes {
             return try await intake.forwarder.forward(request, body: body, to: target, timeout: timeout)
         } catch {
             guard error.kind == .unknownOutcome else { throw error }
-            // The forwarder's advice is about rows.
+            // The forwarder's message advises checking a row, which does not apply to administration.
             throw Problem(
                 AdministrationError.timedOut(reason: "The request was sent to the leader, which did not answer."))
         }

@@ -2,8 +2,8 @@ import APIModel
 import HTTPTypes
 import Hummingbird
 
-/// `GET /health` and `GET /health/galera`: open to load balancers anywhere, who learn yes or no; the reasons are for those
-/// who may read the status.
+/// `GET /health` and `GET /health/galera`. They need no token, so that load balancers can use them. The reason for a
+/// failure is shown only to callers who may read the status.
 struct HealthRoutes {
     let cluster: any ClusterInformation
     let policy: AccessPolicy
@@ -12,7 +12,7 @@ struct HealthRoutes {
         router.get("/health") { request, context in
             Self.answer(await cluster.health(), showsReason: await policy.mayRead(request, context))
         }
-        // One endpoint with ?endpoint=host:port, all of them without: 200 when a healthy one is among them.
+        // Checks all Galera nodes, or the one in `?endpoint=host:port`. Responds 200 if any checked node is healthy.
         router.get("/health/galera") { request, context in
             let wanted = request.uri.queryParameters["endpoint"].map { String($0) }
             var endpoints = await cluster.galeraEndpoints()

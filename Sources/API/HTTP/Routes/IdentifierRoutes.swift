@@ -1,6 +1,6 @@
 import Hummingbird
 
-/// `POST /ids?count=N`: Snowflake identifiers of this node, whether it leads or not; their node number makes them different from all others'.
+/// `POST /ids?count=N` generates Snowflake IDs on any node. The embedded node number makes them unique in the cluster.
 struct IdentifierRoutes {
     static let countMax = 10_000
 

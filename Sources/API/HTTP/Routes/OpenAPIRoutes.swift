@@ -1,9 +1,9 @@
 import Hummingbird
 
-/// `GET /openapi.json`. To be added after all other routes, which it describes.
+/// `GET /openapi.json`. Must be added last, because it describes the routes already in the router.
 enum OpenAPIRoutes {
     static func add(to group: RouterGroup<APIContext>, describing router: Router<APIContext>) {
-        // Without the HEADs that the router makes by itself; with the route that is about to be added.
+        // Exclude the generated HEAD routes, and include this route, which is not registered yet.
         var routes = Set(router.routes.filter { $0.method != .head }.map { "\($0.method) \($0.path)" })
         routes.insert("GET /openapi.json")
         let text: String

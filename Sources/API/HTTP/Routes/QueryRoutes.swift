@@ -3,7 +3,7 @@ import Hummingbird
 import NIOCore
 import Synchronization
 
-/// `POST /query`: reads, here or at the leader.
+/// `POST /query` runs a read-only statement locally or forwards it to the leader.
 struct QueryRoutes {
     let service: QueryService
     let intake: ChangeIntake
@@ -41,7 +41,7 @@ struct QueryRoutes {
         }
     }
 
-    /// A short answer in one piece, with its length; a long one as it comes.
+    /// Sends a small result in one piece with `Content-Length`, and streams a large one.
     private func response(_ query: RunningQuery, end: @escaping @Sendable () -> Void) async throws -> Response {
         let headers: HTTPFields = [.contentType: query.format.contentType, .cacheControl: "no-store"]
         let first = await query.next()
@@ -78,7 +78,7 @@ struct QueryRoutes {
             case .complete?: return
             case .behind?: return
             case .failed(let problem)?:
-                // A JSON answer must not look complete: its transfer breaks off.
+                // A JSON response has no place for a late error, so abort the transfer rather than look complete.
                 guard query.format == .lines else { throw problem }
                 try await writer.write(ByteBuffer(bytes: try QueryRoutes.line(problem)))
                 return
@@ -93,7 +93,7 @@ struct QueryRoutes {
     }
 }
 
-/// Stops a query whose client has gone, whichever comes first.
+/// Cancels a query when its client disconnects, even if that happens before the query starts.
 private final class Stopper: Sendable {
     private let state = Mutex<(query: RunningQuery?, hasStopped: Bool)>((nil, false))
 

@@ -1,7 +1,7 @@
 import APIModel
 import Hummingbird
 
-/// What this node and its cluster are: `GET /status`, `/cluster`, `/cluster/nodes`, `/cluster/route`, `/events`.
+/// The node and cluster status routes: `GET /status`, `/cluster`, `/cluster/nodes`, `/cluster/route` and `/events`.
 struct StatusRoutes {
     static let eventsMax = 1000
 

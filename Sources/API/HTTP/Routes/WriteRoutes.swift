@@ -1,7 +1,7 @@
 import Hummingbird
 
-/// `POST /write/insert`, `/write/update`, `/write/delete`, `/write/ddl`, `/write/transaction`: at the leader carried out, elsewhere
-/// passed on.
+/// `POST /write/insert`, `/write/update`, `/write/delete`, `/write/ddl` and `/write/transaction`. The leader executes
+/// them, and other nodes forward them to it.
 struct WriteRoutes {
     let cluster: any ClusterInformation
     let intake: ChangeIntake
@@ -51,13 +51,13 @@ struct WriteRoutes {
     }
 }
 
-/// How whole numbers of 64 bits are written: a JSON number may have any digits, but JavaScript and others that read it as a double
-/// round beyond 2^53. `?big_integers=string` asks for strings.
+/// How 64-bit integers are encoded in JSON. JavaScript and other clients read numbers as doubles and round beyond 2^53,
+/// so `?big_integers=string` requests strings.
 enum BigIntegers: String, CaseIterable, Sendable {
     case number
     case string
 
-    /// Nil when the request does not say.
+    /// Reads the `big_integers` query parameter. Returns nil if it is absent.
     init?(_ request: Request) throws(Problem) {
         guard let text = request.uri.queryParameters["big_integers"] else { return nil }
         guard let choice = BigIntegers(rawValue: String(text)) else {

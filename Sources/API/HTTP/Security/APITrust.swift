@@ -2,16 +2,18 @@ import Cryptography
 import Synchronization
 import TLS
 
-/// Whom a client of a member's API believes, over `https`: members that pass requests on, commands, standalone proxies.
+/// The CAs that HTTPS clients of a member's API trust: forwarding members, CLI commands and standalone proxies.
 public final class APITrust: Sendable {
     public enum Roots: Sendable, Equatable {
-        /// Those of the operating system; the certificate must name the host that was dialled.
+        /// The operating system's CAs, with host name verification.
         case system
-        /// Those of a PEM file; the certificate must name the host that was dialled.
+        /// The CAs in a PEM file, with host name verification.
         case file(String)
-        /// The cluster's own authority: it signs for members only, which are known by their names and not by their hosts'.
+        /// The cluster's own CA, without host name verification: it signs only members, and names nodes rather than
+        /// hosts.
         case cluster(String)
-        /// As `system` or `file`, for a server on this machine, which is dialled by an address that no certificate names.
+        /// The system's CAs plus an optional PEM file, without host name verification: for the local agent, which is
+        /// dialled by an address that no certificate names.
         case here(String?)
 
         public var file: String? {
@@ -23,17 +25,17 @@ public final class APITrust: Sendable {
         }
     }
 
-    /// The context is made when it is first needed: reading the system's authorities takes longer than most commands.
+    /// The TLS context is created lazily, because loading the system's CAs takes longer than most commands.
     private let current: Mutex<(trust: TLSContext.Trust, context: TLSContext?)>
     public let roots: Roots
 
-    /// Reads the file; blocks.
+    /// Reads the CA file, blocking the thread.
     public init(_ roots: Roots) throws(CertificateFailure) {
         self.roots = roots
         current = Mutex((try Self.trust(roots), nil))
     }
 
-    /// Reads the file again; when it can't be used what was read before stays.
+    /// Reads the CA file again. On failure, the previous CAs stay in effect.
     public func reload() throws(CertificateFailure) {
         let fresh = try Self.trust(roots)
         current.withLock { $0 = (fresh, nil) }

@@ -5,7 +5,7 @@ import NIOCore
 import NIOHTTPTypes
 import TLS
 
-/// HTTP/1.1 behind TLS, whose certificate may be another one with each connection.
+/// HTTP/1.1 over TLS. Each new connection uses the current certificate, so it can be replaced without a restart.
 struct SecuredHTTP1: ServerChildChannel {
     typealias Value = HTTP1Channel.Value
 
@@ -22,7 +22,7 @@ struct SecuredHTTP1: ServerChildChannel {
 }
 
 extension HTTPServerBuilder {
-    /// - Parameter security: nil for plain HTTP.
+    /// - Parameter security: The listener's TLS certificate; nil for plain HTTP.
     static func api(_ security: ServerCertificate?, idleTimeout: TimeAmount) -> HTTPServerBuilder {
         HTTPServerBuilder { responder in
             let plain = HTTP1Channel(

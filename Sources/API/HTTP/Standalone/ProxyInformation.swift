@@ -1,20 +1,20 @@
 import APIModel
 import Probes
 
-/// What a standalone proxy tells of itself by ``StandaloneAPI``. All of it must answer at once.
+/// The state that a standalone proxy exposes through ``StandaloneAPI``. Every method must return at once.
 public protocol ProxyInformation: Sendable {
-    /// Failing when nothing can be asked anywhere.
+    /// Reports failure if the proxy has no database to send statements to.
     func health() async -> Health
     func status() async -> ProxyStatus
-    /// All but what the API counts itself.
+    /// The proxy's Prometheus metrics, excluding those of the HTTP API.
     func metrics() async -> [MetricFamily]
 }
 
-/// `GET /status` of a standalone proxy.
+/// The response of `GET /status` on a standalone proxy.
 public struct ProxyStatus: Sendable, Equatable, Encodable {
     public struct Clients: Sendable, Equatable, Encodable {
         public var connected: Int
-        /// `proxy.max_connections`.
+        /// The client connection limit, `proxy.max_connections`.
         public var max: Int
 
         public init(connected: Int, max: Int) {
@@ -26,7 +26,7 @@ public struct ProxyStatus: Sendable, Equatable, Encodable {
     public struct Place: Sendable, Hashable, Codable {
         /// `host:port` of a database.
         public var address: String
-        /// How many sessions read there for each of another one's; nil for the leader's.
+        /// The replica's relative share of reading sessions; nil for the leader's database.
         public var weight: Int?
 
         public init(address: String, weight: Int? = nil) {
@@ -36,11 +36,11 @@ public struct ProxyStatus: Sendable, Equatable, Encodable {
     }
 
     public struct MemberAnswer: Sendable, Equatable, Encodable {
-        /// Of its HTTP API.
+        /// The address of the member's HTTP API.
         public var api: String
-        /// Whether it answered the last time it was asked.
+        /// Whether the member responded to the last poll.
         public var answers: Bool
-        /// Why not.
+        /// Why the last poll of the member failed.
         public var reason: String?
 
         public init(api: String, answers: Bool, reason: String? = nil) {
@@ -52,11 +52,11 @@ public struct ProxyStatus: Sendable, Equatable, Encodable {
 
     public var version: String
     public var clients: Clients
-    /// Where writes go; nil when nobody takes them.
+    /// The database that receives writes; nil if none is writable.
     @OrNull public var writes: Place?
-    /// Why nobody does.
+    /// Why no database is writable.
     public var reason: String?
-    /// Where reads go; with none they go where writes do.
+    /// The databases that receive reads. If empty, reads go to the database that receives writes.
     public var reads: [Place]
     public var members: [MemberAnswer]
 

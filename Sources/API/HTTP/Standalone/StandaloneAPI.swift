@@ -4,19 +4,19 @@ import Logging
 import NIOCore
 import ServiceLifecycle
 
-/// The little HTTP API of a proxy without a database: `GET /health` for load balancers, `/status` for people, `/metrics` for Prometheus.
+/// The HTTP API of a standalone proxy: `GET /health` for load balancers, `/status` for people, `/metrics` for
+/// Prometheus.
 public struct StandaloneAPI: Service, CustomStringConvertible {
     private let configuration: HTTPAPIConfiguration
     private let proxy: any ProxyInformation
     private let group: any EventLoopGroup
     private let logger: Logger
     private let onListening: @Sendable (_ port: Int) async -> Void
-    /// Whoever logs the service shows none of its secrets.
+    /// Only the listen address, so that logging the service reveals no secrets.
     public var description: String { "the HTTP API at \(configuration.host):\(configuration.port)" }
 
-    /// - Parameters:
-    ///   - configuration: of it the address, the token, and TLS.
-    ///   - onListening: called once, with the port that was bound.
+    /// - Parameter configuration: Only the listener, token, loopback role and TLS settings are used.
+    /// - Parameter onListening: Called once, with the port that was bound.
     public init(
         _ configuration: HTTPAPIConfiguration, proxy: any ProxyInformation, group: any EventLoopGroup, logger: Logger,
         onListening: @escaping @Sendable (_ port: Int) async -> Void = { _ in }

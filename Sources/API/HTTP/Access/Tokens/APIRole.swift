@@ -1,12 +1,12 @@
 /// What the bearer of a token may do; each role includes the ones before it.
 public enum APIRole: String, Sendable, Hashable, Codable, CaseIterable, Comparable {
-    /// Status and metrics, never rows.
+    /// May read status and metrics, but no table rows.
     case monitor
-    /// Also queries.
+    /// May also query table rows.
     case read
-    /// Also inserts, updates, deletes, DDL and identifiers.
+    /// May also insert, update, delete, run DDL and generate IDs.
     case write
-    /// Also members, switchovers and whatever else changes the cluster.
+    /// May also change the membership, switch over and otherwise administer the cluster.
     case admin
 
     private var rank: Int {

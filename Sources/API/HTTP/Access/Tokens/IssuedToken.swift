@@ -1,28 +1,28 @@
 import Cryptography
 
-/// A token that the cluster gave out: `wolfscale_` with its public number in 16 hexadecimal digits, `_`, and 256 random bits in
-/// base64url. Only its bearer has it; members keep a digest. A secret of so many random bits needs no slow hash.
+/// An API token issued by the cluster: `wolfscale_`, a public ID of 16 hexadecimal digits, `_`, and 256 random bits in
+/// base64url. Members store only its digest. A secret with this much entropy needs no slow hash.
 public struct IssuedToken: Sendable, CustomStringConvertible {
     private static let prefix = "wolfscale_"
     private static let idLength = 16
     private static let secretLength = 43
     private static let alphabet = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_".utf8)
 
-    /// Which record it belongs to; no secret.
+    /// The public ID, by which the token's ``TokenRecord`` is found.
     public let id: String
     private let secret: String
 
-    /// A new one, from the system's random numbers.
+    /// Generates a token from the system's random number generator.
     public init() {
         var generator = SystemRandomNumberGenerator()
         id = String(generator.next() as UInt64, radix: 16).leftPadded(to: Self.idLength)
         var letters = (0..<Self.secretLength).map { _ in Self.alphabet[Int.random(in: 0..<64, using: &generator)] }
-        // 43 letters hold 258 bits; the last two are none of base64's.
+        // 43 base64 characters hold 258 bits. The last two bits are padding and must be zero.
         letters[Self.secretLength - 1] = Self.alphabet[Int.random(in: 0..<16, using: &generator) * 4]
         secret = String(decoding: letters, as: UTF8.self)
     }
 
-    /// Nil for what was never issued by this format.
+    /// Parses a token. Returns nil if the text does not have the format of an issued token.
     public init?(_ text: some StringProtocol) {
         guard text.utf8.count == Self.prefix.utf8.count + Self.idLength + 1 + Self.secretLength,
             text.hasPrefix(Self.prefix)
@@ -36,12 +36,12 @@ public struct IssuedToken: Sendable, CustomStringConvertible {
         secret = String(parts[1])
     }
 
-    /// What its bearer sends; shown once, when it is made.
+    /// The full token, including the secret. It is shown only once, on creation.
     public var text: String { "\(Self.prefix)\(id)_\(secret)" }
-    /// Never the secret.
+    /// The token with its secret masked.
     public var description: String { "\(Self.prefix)\(id)_***" }
 
-    /// SHA-256 of the whole text, in hexadecimal.
+    /// The SHA-256 of the full token, in hexadecimal.
     var digest: String { Hexadecimal.text(Digest.sha256(Array(text.utf8))) }
 
     private static func isHex(_ byte: UInt8) -> Bool {
@@ -67,7 +67,7 @@ extension String {
     }
 }
 
-/// Comparison in a time that does not tell where the first difference lies; a difference in length may show.
+/// Compares secrets without a timing side channel. Only a difference in length may be observable.
 enum ConstantTime {
     static func areEqual(_ known: some Collection<UInt8>, _ candidate: some Collection<UInt8>) -> Bool {
         guard !known.isEmpty else { return false }

@@ -1,12 +1,12 @@
 import Cryptography
 import Foundation
 
-/// All tokens of the cluster that one member knows. A value; each member keeps one, and two books merge into the same whatever the
-/// order: a token is added once, revoked once, and a revoked one never comes back. So members agree without a leader.
+/// One member's copy of the cluster's API tokens. Copies converge when merged in any order, without a leader: a token
+/// is added once, revoked once, and never reinstated.
 public struct TokenBook: Sendable, Equatable {
-    /// Revoked and expired ones that are still remembered included.
+    /// The maximum number of tokens, including revoked and expired ones that are still retained.
     public static let recordsMax = 1_000
-    /// How long after its end an expired token is remembered, so that its bearer is told what is wrong.
+    /// How long an expired token is retained, so that its bearer is told that it expired.
     static let rememberedSeconds: TimeInterval = 30 * 86_400
 
     private var byID: [String: TokenRecord] = [:]
@@ -14,12 +14,12 @@ public struct TokenBook: Sendable, Equatable {
     public init() {}
 
     public var isEmpty: Bool { byID.isEmpty }
-    /// By name, then by age.
+    /// All token records, sorted by name and then by creation time.
     public var records: [TokenRecord] {
         byID.values.sorted { ($0.name, $0.created, $0.id) < ($1.name, $1.created, $1.id) }
     }
 
-    // MARK: Changing it
+    // MARK: Creating, revoking and merging tokens
 
     public enum Refusal: Error, Sendable, Equatable, CustomStringConvertible {
         case invalidName(String)
@@ -41,7 +41,7 @@ public struct TokenBook: Sendable, Equatable {
         }
     }
 
-    /// Makes a token; what is returned is the only copy of its secret.
+    /// Creates a token. The returned value is the only copy of its secret.
     public mutating func create(
         name: String, role: APIRole, expires: Date?, now: Date
     ) throws(Refusal) -> (token: IssuedToken, record: TokenRecord) {
@@ -59,7 +59,7 @@ public struct TokenBook: Sendable, Equatable {
         return (token, record)
     }
 
-    /// Revokes every good token of that name, or the one with that number.
+    /// Revokes every active token with this name or ID.
     public mutating func revoke(_ nameOrID: String, now: Date) throws(Refusal) -> [TokenRecord] {
         let found = records.filter { ($0.name == nameOrID || $0.id == nameOrID) && $0.state(at: now) == .active }
         guard !found.isEmpty else { throw .unknown(nameOrID) }
@@ -71,7 +71,7 @@ public struct TokenBook: Sendable, Equatable {
         }
     }
 
-    /// Takes over what another member, or this one's file, knows.
+    /// Merges token records from another member or from this member's file.
     public mutating func merge(_ others: [TokenRecord], now: Date) {
         for other in others where !other.isForgotten(at: now) && TokenRecord.isValid(name: other.name) {
             guard let own = byID[other.id] else {
@@ -83,7 +83,7 @@ public struct TokenBook: Sendable, Equatable {
         forget(now: now)
     }
 
-    /// The same for (a, b) and (b, a).
+    /// Resolves two versions of a token record: the earliest revocation wins. Commutative.
     private static func merged(_ a: TokenRecord, _ b: TokenRecord) -> TokenRecord {
         switch (a.revoked, b.revoked) {
         case (let first?, let second?): first == second ? lower(a, b) : (first < second ? a : b)
@@ -93,20 +93,20 @@ public struct TokenBook: Sendable, Equatable {
         }
     }
 
-    /// Two that differ under one number come from no `create`; any fixed choice will do.
+    /// Breaks a tie deterministically. `create` never gives two records one ID, so either may win.
     private static func lower(_ a: TokenRecord, _ b: TokenRecord) -> TokenRecord {
         a.line == b.line ? (a.role <= b.role ? a : b) : (a.line < b.line ? a : b)
     }
 
     private mutating func forget(now: Date) { byID = byID.filter { !$0.value.isForgotten(at: now) } }
 
-    /// Equal at two members exactly when they know the same.
+    /// A hash of all token records, equal on two members exactly when their records are.
     public var fingerprint: String {
         let lines = byID.keys.sorted().map { byID[$0]?.line ?? "" }.joined()
         return Hexadecimal.text(Digest.sha256(Array(lines.utf8)).prefix(16))
     }
 
-    // MARK: Checking a bearer
+    // MARK: Validating a token
 
     public enum Verdict: Sendable, Equatable {
         case good(TokenRecord)
@@ -129,7 +129,7 @@ extension TokenBook {
         var tokens: [TokenRecord]
     }
 
-    /// As it lies in a file and goes to other members.
+    /// The JSON form of the tokens, as stored on disk and sent to other members.
     public func encoded() throws -> Data {
         let encoder = JSONEncoder()
         encoder.dateEncodingStrategy = .iso8601
@@ -137,7 +137,7 @@ extension TokenBook {
         return try encoder.encode(Document(tokens: records))
     }
 
-    /// - Throws: a `DecodingError` for what is no book.
+    /// - Throws: A `DecodingError` if `data` is not the output of ``encoded()``.
     public init(_ data: Data, now: Date) throws {
         let decoder = JSONDecoder()
         decoder.dateDecodingStrategy = .iso8601
@@ -146,7 +146,7 @@ extension TokenBook {
 }
 
 extension TokenRecord {
-    /// All of it in one line, for comparing.
+    /// A canonical one-line form of the record, for ordering and hashing.
     fileprivate var line: String {
         func text(_ date: Date?) -> String { date.map { "\(Int64($0.timeIntervalSince1970))" } ?? "-" }
         return
@@ -155,6 +155,6 @@ extension TokenRecord {
 }
 
 extension Date {
-    /// Files and members keep whole seconds.
+    /// The date truncated to whole seconds, the precision at which tokens are stored and exchanged.
     fileprivate var wholeSeconds: Date { Date(timeIntervalSince1970: timeIntervalSince1970.rounded(.down)) }
 }

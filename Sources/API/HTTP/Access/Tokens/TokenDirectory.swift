@@ -1,7 +1,7 @@
 import Foundation
 import Synchronization
 
-/// The tokens that count at this moment: the agent keeps it told, requests look into it.
+/// A thread-safe holder of the current API tokens. The agent updates it, and request handlers read it.
 public final class TokenDirectory: Sendable {
     private let book: Mutex<TokenBook>
 
@@ -10,7 +10,7 @@ public final class TokenDirectory: Sendable {
     public func use(_ book: TokenBook) { self.book.withLock { $0 = book } }
 
     public var isEmpty: Bool { book.withLock { $0.isEmpty } }
-    /// By role, those that are good.
+    /// The number of active tokens per role.
     public func counts(at now: Date = Date()) -> [APIRole: Int] {
         let records = book.withLock { $0.records }.filter { $0.state(at: now) == .active }
         return Dictionary(grouping: records, by: \.role).mapValues(\.count)

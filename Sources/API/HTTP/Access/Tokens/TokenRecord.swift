@@ -1,19 +1,19 @@
 import Foundation
 
-/// One issued token as the members keep it.
+/// What the members store about an issued API token. It excludes the secret.
 public struct TokenRecord: Sendable, Hashable, Codable {
-    /// Of ``IssuedToken``; never used twice.
+    /// The token's public ID (``IssuedToken/id``). Never reused.
     public var id: String
-    /// What people call it, in logs and in `wolfscale token revoke`.
+    /// The token's name in logs and for `wolfscale token revoke`.
     public var name: String
     public var role: APIRole
-    /// SHA-256 in hexadecimal; nil once it is revoked.
+    /// The token's SHA-256 in hexadecimal; nil once the token is revoked.
     public var digest: String?
-    /// Whole seconds, as all dates here.
+    /// The creation time. All dates of a token record are whole seconds.
     public var created: Date
-    /// Nil for never.
+    /// The expiry time; nil if the token never expires.
     public var expires: Date?
-    /// Nil while it is good.
+    /// The time of revocation; nil unless the token is revoked.
     public var revoked: Date?
 
     public init(
@@ -33,7 +33,7 @@ public struct TokenRecord: Sendable, Hashable, Codable {
 
     private enum CodingKeys: String, CodingKey {
         case id, name, role, digest, created, expires, revoked
-        /// Members of earlier releases know no role `monitor`. They take such a token for one that reads.
+        /// Marks a `monitor` token. Earlier releases lack that role, so it is encoded as `read` plus this flag.
         case seesNoRows
     }
 
@@ -70,12 +70,13 @@ public struct TokenRecord: Sendable, Hashable, Codable {
         return expires.map { $0 <= now } ?? false ? .expired : .active
     }
 
-    /// Whether it may be forgotten: nobody could use it even if it came back from a member that was away.
+    /// Whether the record may be deleted: the token has long expired, so it is harmless if a member that was offline
+    /// sends it again.
     func isForgotten(at now: Date) -> Bool {
         expires.map { $0.addingTimeInterval(TokenBook.rememberedSeconds) <= now } ?? false
     }
 
-    /// 1 to 64 letters, digits, hyphens, underscores, dots.
+    /// Whether `name` is a valid token name: 1 to 64 letters, digits, hyphens, underscores or dots.
     public static func isValid(name: String) -> Bool {
         (1...64).contains(name.utf8.count)
             && name.utf8.allSatisfy { byte in
