@@ -19,18 +19,6 @@ public struct Requirement: Sendable, Hashable {
     /// The fix: a line for the `[mariadb]` section of an option file, or the version to install.
     public var remedy: String
     public var isMet: Bool
-
-    public init(
-        variable: String, wanted: String, found: String?, weight: Weight, reason: String, remedy: String, isMet: Bool
-    ) {
-        self.variable = variable
-        self.wanted = wanted
-        self.found = found
-        self.weight = weight
-        self.reason = reason
-        self.remedy = remedy
-        self.isMet = isMet
-    }
 }
 
 /// The settings that MariaDB needs to act as a primary whose commits wait for the quorum.

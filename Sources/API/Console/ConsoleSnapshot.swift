@@ -60,11 +60,9 @@ struct ConsolePoint: Sendable, Equatable, Encodable {
 /// Encodes an event in the `text/event-stream` format.
 enum ServerSentEvent {
     static func encode(_ name: String, _ value: some Encodable) throws -> ByteBuffer {
-        let encoder = JSONEncoder()
-        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
         var buffer = ByteBuffer(string: "event: \(name)\ndata: ")
         // Compact JSON contains no newline, so it fits on one `data:` line.
-        buffer.writeBytes(try encoder.encode(value))
+        buffer.writeBytes(try JSONEncoder.sorted.encode(value))
         buffer.writeString("\n\n")
         return buffer
     }

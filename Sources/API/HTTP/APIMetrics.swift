@@ -3,14 +3,14 @@ import Probes
 import Synchronization
 
 /// A middleware that records Prometheus metrics for the HTTP API: request counts, status codes and latencies.
-final class APIMetrics: Sendable {
-    private struct Request: Hashable {
+final class APIMetrics: RouterMiddleware {
+    private struct RequestLabels: Hashable {
         var method: String
         var route: String
         var status: Int
     }
     private struct State {
-        var requests: [Request: UInt64] = [:]
+        var requests: [RequestLabels: UInt64] = [:]
         var durations: [String: DurationHistogram] = [:]
         var inFlight = 0
     }
@@ -18,12 +18,23 @@ final class APIMetrics: Sendable {
     /// Caps the number of time series, in case the framework reports routes or methods that the API does not define.
     private static let seriesMax = 2_000
 
-    func began() { state.withLock { $0.inFlight += 1 } }
+    func handle(
+        _ request: Request, context: APIContext, next: (Request, APIContext) async throws -> Response
+    ) async throws -> Response {
+        let begun = ContinuousClock.now
+        state.withLock { $0.inFlight += 1 }
+        return try await Response.observingStatus {
+            try await next(request, context)
+        } onStatus: { status in
+            let route = context.endpointPath.flatMap { $0 == "NotFound" ? nil : $0 }
+            record(method: request.method.rawValue, route: route, status: status, after: .now - begun)
+        }
+    }
 
     /// - Parameter route: The router's path pattern; nil if no route matched.
-    func ended(method: String, route: String?, status: Int, after duration: Duration) {
+    private func record(method: String, route: String?, status: Int, after duration: Duration) {
         // All unmatched requests share one series, so that clients cannot inflate the label cardinality.
-        let request = Request(method: route == nil ? "other" : method, route: route ?? "none", status: status)
+        let request = RequestLabels(method: route == nil ? "other" : method, route: route ?? "none", status: status)
         state.withLock { state in
             state.inFlight -= 1
             guard state.requests[request] != nil || state.requests.count < Self.seriesMax else { return }
@@ -50,34 +61,5 @@ final class APIMetrics: Sendable {
             .gauge(
                 "wolfscale_api_requests_in_flight", "Requests that are being answered.", UInt64(max(0, state.inFlight))),
         ]
-    }
-}
-
-/// Counts what passes.
-struct APIMetricsMiddleware: RouterMiddleware {
-    typealias Context = APIContext
-
-    let metrics: APIMetrics
-
-    func handle(
-        _ request: Hummingbird.Request, context: APIContext,
-        next: (Hummingbird.Request, APIContext) async throws -> Response
-    ) async throws -> Response {
-        let begun = ContinuousClock.now
-        metrics.began()
-        func ended(_ status: Int) {
-            metrics.ended(
-                method: request.method.rawValue, route: context.endpointPath.flatMap { $0 == "NotFound" ? nil : $0 },
-                status: status,
-                after: ContinuousClock.now - begun)
-        }
-        do {
-            let response = try await next(request, context)
-            ended(response.status.code)
-            return response
-        } catch {
-            ended(AccessAudit.status(of: error))
-            throw error
-        }
     }
 }

@@ -1,3 +1,4 @@
+import Foundation
 import Hummingbird
 import NIOCore
 
@@ -44,19 +45,11 @@ struct ChangeIntake: Sendable {
     /// Guards against CSRF: a browser sends other content types across origins without a preflight, but not JSON.
     private static func checkType(_ request: Request) throws(Problem) {
         let type = request.headers[.contentType] ?? ""
-        let essence = type.prefix { $0 != ";" }.trimmingSuffix(while: { $0 == " " }).lowercased()
+        let essence = type.prefix { $0 != ";" }.trimmingCharacters(in: [" "]).lowercased()
         guard essence == "application/json" else {
             throw Problem(
                 .unsupportedMediaType, status: 415, "Send the header `Content-Type: application/json`; it is '\(type)'."
             )
         }
-    }
-}
-
-extension Substring {
-    fileprivate func trimmingSuffix(while isBlank: (Character) -> Bool) -> Substring {
-        var end = endIndex
-        while end > startIndex, isBlank(self[index(before: end)]) { end = index(before: end) }
-        return self[..<end]
     }
 }

@@ -32,15 +32,13 @@ public struct HTTPAPIConfiguration: Sendable {
     public var nodeID: String
     /// `api.write_timeout_ms`: how long a client waits for a write to be confirmed.
     public var writeTimeout: Duration
-    /// How long an administrative request may take.
-    public var administrationTimeout: Duration
     /// The largest body of one request.
     public var bodyBytesMax: Int
     /// The limit on the total size of all buffered request bodies.
-    public var bodyBytesTotalMax: Int
+    var bodyBytesTotalMax: Int { max(128 << 20, bodyBytesMax) }
     /// The limit on writes, queries and administrative requests in flight.
-    public var requestsMax: Int
-    public var connectionsMax: Int
+    static let requestsMax = 1024
+    static let connectionsMax = 4096
     public var data = HTTPDataConfiguration()
     /// Records a line in the node's history for each administrative request, and for denied requests.
     public var journal: @Sendable (String) -> Void = { _ in }
@@ -48,9 +46,7 @@ public struct HTTPAPIConfiguration: Sendable {
     public init(
         host: String = "127.0.0.1", port: Int = 8080, token: APIToken? = nil, loopbackRole: APIRole? = .admin,
         clusterSecret: APIToken? = nil, nodeID: String = "", writeTimeout: Duration = .seconds(10),
-        administrationTimeout: Duration = .seconds(60), bodyBytesMax: Int = 16 << 20,
-        bodyBytesTotalMax: Int = 128 << 20,
-        requestsMax: Int = 1024, connectionsMax: Int = 4096
+        bodyBytesMax: Int = 16 << 20
     ) {
         self.host = host
         self.port = port
@@ -59,10 +55,6 @@ public struct HTTPAPIConfiguration: Sendable {
         self.clusterSecret = clusterSecret
         self.nodeID = nodeID
         self.writeTimeout = writeTimeout
-        self.administrationTimeout = administrationTimeout
         self.bodyBytesMax = bodyBytesMax
-        self.bodyBytesTotalMax = max(bodyBytesTotalMax, bodyBytesMax)
-        self.requestsMax = requestsMax
-        self.connectionsMax = connectionsMax
     }
 }

@@ -9,15 +9,6 @@ enum JSONValue: Sendable, Hashable {
     /// An object's members in source order. Their names are unique.
     case object([JSONMember])
 
-    /// Parses a request body, reporting invalid JSON as 400 Bad Request.
-    init(body: [UInt8]) throws(Problem) {
-        do {
-            self = try JSONParser.parse(body)
-        } catch {
-            throw .badRequest("The body is not JSON: \(error.description).")
-        }
-    }
-
     /// The name of the value's JSON type, for error messages.
     var kindName: String {
         switch self {
@@ -96,4 +87,13 @@ enum JSONValue: Sendable, Hashable {
 struct JSONMember: Sendable, Hashable {
     var name: String
     var value: JSONValue
+}
+
+extension JSONValue: ExpressibleByStringLiteral, ExpressibleByDictionaryLiteral {
+    init(stringLiteral value: String) { self = .string(value) }
+
+    /// Creates an object with its members in the order written. Members whose value is nil are omitted.
+    init(dictionaryLiteral members: (String, JSONValue?)...) {
+        self = .object(members.compactMap { name, value in value.map { JSONMember(name: name, value: $0) } })
+    }
 }

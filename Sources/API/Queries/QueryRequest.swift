@@ -61,13 +61,3 @@ struct QueryRequest: Sendable {
         jsonColumns = try fields.optionalChoice("json", as: JSONColumns.self) ?? .text
     }
 }
-
-extension Optional {
-    /// `map` for a closure with typed errors.
-    fileprivate func map<Result, Failure: Error>(
-        _ transform: (Wrapped) throws(Failure) -> Result
-    ) throws(Failure) -> Result? {
-        guard let value = self else { return nil }
-        return try transform(value)
-    }
-}

@@ -13,7 +13,7 @@ struct QueryRun: Sendable {
     private static let rowsSkippedMax = 1_000
 
     let request: QueryRequest
-    let encoder: SharedEncoder
+    let encoder: RowEncoder
     let format: QueryFormat
     /// The GTID position that the database must reach before the query runs.
     let waitingFor: GTIDPosition?
@@ -21,11 +21,6 @@ struct QueryRun: Sendable {
     let timeout: Duration
     let deadline: Date
     let pipe: RowPipe
-
-    struct SharedEncoder: Sendable {
-        var bigIntegers: BigIntegers
-        var jsonColumns: QueryRequest.JSONColumns
-    }
 
     func execute(_ opened: Result<SQLSession, SQLError>) {
         var writer = Writer(run: self)
@@ -35,23 +30,13 @@ struct QueryRun: Sendable {
                 throw SQLError(kind: .busy, message: "no SQL session became free within \(timeout)")
             }
             guard pipe.begin(session.threadID) else { return _ = pipe.finish(ByteBuffer(), .complete) }
-            do throws(Stop) {
-                try writer.run(session)
-            } catch {
-                rollBack(session)
-                end(session, writer.bytesAfterFailure, error.end)
-                return
-            }
+            let end = writer.run(session)
             rollBack(session)
-            end(session, writer.bytes, .complete)
+            // A KILL QUERY for a cancelled query may still be in flight, and must not hit the session's next query.
+            if pipe.finish(writer.bytes, end) { session.discard() }
         } catch {
             pipe.finish(ByteBuffer(), .failed(Problem(reading: error)))
         }
-    }
-
-    private func end(_ session: SQLSession, _ bytes: ByteBuffer, _ end: RowPipe.End) {
-        // A KILL QUERY for a cancelled query may still be in flight, and must not hit the session's next query.
-        if pipe.finish(bytes, end) { session.discard() }
     }
 
     private func rollBack(_ session: SQLSession) {
@@ -61,37 +46,26 @@ struct QueryRun: Sendable {
         do throws(SQLError) { try session.query("ROLLBACK") } catch { session.discard() }
     }
 
-    enum Stop: Error {
-        case behind
-        case failed(Problem)
-
-        var end: RowPipe.End {
-            switch self {
-            case .behind: .behind
-            case .failed(let problem): .failed(problem)
-            }
-        }
-    }
-
     /// Runs the statement and buffers its encoded rows until they fill a chunk.
     private struct Writer {
         let run: QueryRun
         var bytes = ByteBuffer()
         var rows: UInt64 = 0
         var hasSent = false
-        let encoder: RowEncoder
 
-        init(run: QueryRun) {
-            self.run = run
-            encoder = RowEncoder(bigIntegers: run.encoder.bigIntegers, jsonColumns: run.encoder.jsonColumns)
+        mutating func run(_ session: SQLSession) -> RowPipe.End {
+            do {
+                guard let gtid = try prepare(session) else { return .behind }
+                try writeRows(session, gtid: gtid)
+                return .complete
+            } catch {
+                // After an error, complete NDJSON lines are still worth sending, but no part of a JSON document is.
+                if !hasSent || run.format == .json { bytes = ByteBuffer() }
+                return .failed(error)
+            }
         }
 
-        /// The buffered bytes still worth sending after an error: complete NDJSON lines, but no part of a JSON
-        /// document.
-        var bytesAfterFailure: ByteBuffer { hasSent && run.format == .lines ? bytes : ByteBuffer() }
-
-        mutating func run(_ session: SQLSession) throws(Stop) {
-            let gtid = try prepare(session)
+        private mutating func writeRows(_ session: SQLSession, gtid: String) throws(Problem) {
             var isTruncated = false
             var skipped = 0
             do throws(SQLError) {
@@ -110,13 +84,13 @@ struct QueryRun: Sendable {
                 if !hasRows { writer.run.format.begin([], gtid: gtid, &writer.bytes) }
                 writer.run.format.end(rows: writer.rows, isTruncated: isTruncated, &writer.bytes)
             } catch {
-                throw .failed(Problem(reading: error))
+                throw Problem(reading: error)
             }
         }
 
         private mutating func add(_ row: borrowing SQLBoundRow) throws(SQLError) -> Bool {
             run.format.separate(isFirst: rows == 0, &bytes)
-            encoder.encode(row, to: &bytes)
+            run.encoder.encode(row, to: &bytes)
             run.format.endRow(&bytes)
             rows += 1
             guard bytes.readableBytes >= QueryRun.pieceBytes else { return true }
@@ -131,8 +105,8 @@ struct QueryRun: Sendable {
         }
 
         /// Waits for the required GTID position, and starts a read-only transaction.
-        /// - Returns: A GTID position that covers everything the transaction sees.
-        private func prepare(_ session: SQLSession) throws(Stop) -> String {
+        /// - Returns: A GTID position that covers everything the transaction sees; nil if the wait timed out.
+        private func prepare(_ session: SQLSession) throws(Problem) -> String? {
             let answer: SQLResult
             do throws(SQLError) {
                 // Set the limits first: the pooled session still has the previous query's.
@@ -147,32 +121,29 @@ struct QueryRun: Sendable {
                 if let position = run.waitingFor {
                     let seconds = Double(run.waitAtMost / .milliseconds(1)) / 1_000
                     guard try session.query("SELECT MASTER_GTID_WAIT('\(position)', \(seconds))").scalar == "0" else {
-                        throw SQLError(kind: .closed, message: QueryRun.behind)
+                        return nil
                     }
                 }
                 try session.query("START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY")
                 answer = try session.query("SELECT @@gtid_binlog_pos, @@sql_mode")
             } catch {
-                throw error.message == QueryRun.behind ? .behind : .failed(Problem(reading: error))
+                throw Problem(reading: error)
             }
             let values = answer.rows.first ?? []
             let dialect = SQLDialect(sqlMode: values.last.flatMap { $0 } ?? "")
             if !dialect.isEmpty, let reason = ReadStatement.refusal(run.request.statement.sql, dialect: dialect) {
-                throw .failed(.badRequest("Under the server's sql_mode: \(reason)"))
+                throw .badRequest("Under the server's sql_mode: \(reason)")
             }
             let position = values.first.flatMap { $0 } ?? ""
             if run.waitingFor == nil, GTIDPosition(position)?.covers(run.request.after) == false {
-                throw .failed(
-                    Problem(
-                        .conflict, status: 409,
-                        "The cluster does not have the transaction that 'after' names; its last one is \(position). If it was restored "
-                            + "from a backup, leave 'after' out."))
+                throw Problem(
+                    .conflict, status: 409,
+                    "The cluster does not have the transaction that 'after' names; its last one is \(position). If it was restored "
+                        + "from a backup, leave 'after' out.")
             }
             return position
         }
     }
-
-    private static let behind = "behind"
 }
 
 extension Problem {
@@ -187,8 +158,7 @@ extension Problem {
                 "The query was stopped when its time was over. Nothing was changed. See 'timeout_ms' and api.query_timeout_ms."
             )
         case .server where error.errno == 1290:
-            self = Problem(
-                .badRequest, status: 400, "The statement may change something, and this database is read only.")
+            self = .badRequest("The statement may change something, and this database is read only.")
         case .lost, .cancelled:
             self = .unavailable("\(error.description). Nothing was changed.", retryAfterSeconds: 1)
         case .client where error.errno == 2020:

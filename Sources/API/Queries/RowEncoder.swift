@@ -9,15 +9,10 @@ struct RowEncoder {
 
     /// Encodes the column descriptions: `[{"name":"id","type":"BIGINT"},…]`.
     static func encode(_ columns: [SQLColumn], to bytes: inout ByteBuffer) {
-        let described = JSONValue.array(
-            columns.map { column in
-                .object(
-                    [
-                        JSONMember(name: "name", value: .string(column.name)),
-                        JSONMember(name: "type", value: .string(column.type)),
-                    ] + (column.isBase64 ? [JSONMember(name: "encoding", value: .string("base64"))] : []))
-            })
-        bytes.writeString(described.text)
+        let described = columns.map { column -> JSONValue in
+            ["name": .string(column.name), "type": .string(column.type), "encoding": column.isBase64 ? "base64" : nil]
+        }
+        bytes.writeString(JSONValue.array(described).text)
     }
 
     func encode(_ row: borrowing SQLBoundRow, to bytes: inout ByteBuffer) {

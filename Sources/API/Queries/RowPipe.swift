@@ -75,8 +75,7 @@ final class RowPipe: @unchecked Sendable {
 
     /// Releases the lock, which the caller must hold, and resumes a waiting reader.
     private func wakeAndUnlock() {
-        let waiting = reader
-        reader = nil
+        let waiting = reader.take()
         condition.unlock()
         waiting?.resume()
     }

@@ -46,11 +46,7 @@ final class RunningQuery: Sendable {
     }
 
     func next() async -> RowPipe.Piece {
-        let first = held.withLock { held in
-            defer { held = nil }
-            return held
-        }
-        if let first { return first }
+        if let first = held.withLock({ $0.take() }) { return first }
         return await pipe.next()
     }
 

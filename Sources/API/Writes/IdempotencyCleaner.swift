@@ -15,20 +15,14 @@ struct IdempotencyCleaner: Sendable {
     /// Deletes expired keys periodically for as long as `body` runs.
     func run(_ body: @escaping @Sendable () async throws -> Void) async throws {
         try await withThrowingTaskGroup(of: Void.self) { group in
-            group.addTask { await cleanAgain() }
+            group.addTask {
+                while true {
+                    try await Task.sleep(for: Self.interval)
+                    await clean()
+                }
+            }
             defer { group.cancelAll() }
             try await body()
-        }
-    }
-
-    private func cleanAgain() async {
-        while !Task.isCancelled {
-            do {
-                try await Task.sleep(for: IdempotencyCleaner.interval)
-            } catch {
-                return
-            }
-            await clean()
         }
     }
 

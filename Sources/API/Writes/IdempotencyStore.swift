@@ -38,7 +38,6 @@ public enum IdempotencyStore {
         /// The stored results; nil while the outcome is unknown, which happens only for DDL, as it is not
         /// transactional.
         var results: [OperationResult]?
-        var position = ""
     }
 
     static func isMissing(_ error: SQLError) -> Bool {
@@ -50,7 +49,7 @@ public enum IdempotencyStore {
             "SELECT HEX(fingerprint), answer FROM \(table) WHERE idempotency_key = ?", [.bytes(Array(request.key.utf8))]
         ).rows
         guard let row = rows.first else { return nil }
-        var known = Known(fingerprint: bytes(hex: row[0] ?? ""))
+        var known = Known(fingerprint: Hexadecimal.bytes(row[0] ?? "") ?? [])
         if let answer = row[1] {
             do {
                 known.results = try JSONDecoder().decode([OperationResult].self, from: Data(answer.utf8))
@@ -99,13 +98,6 @@ public enum IdempotencyStore {
         let answer = try session.execute(
             "DELETE FROM \(table) WHERE created_at < NOW(3) - INTERVAL ? HOUR LIMIT \(rowsMax)", [.int64(Int64(hours))])
         return Int(answer.affectedRows)
-    }
-
-    private static func bytes(hex text: String) -> [UInt8] {
-        let digits = Array(text.utf8)
-        return stride(from: 0, to: digits.count - 1, by: 2).compactMap {
-            UInt8(String(decoding: digits[$0...$0 + 1], as: UTF8.self), radix: 16)
-        }
     }
 
     // MARK: Error responses

@@ -57,12 +57,6 @@ struct Operation: Sendable, Hashable {
     }
 }
 
-extension RequestFields {
-    func nested(_ name: String) throws(Problem) -> RequestFields {
-        try RequestFields(try required(name), place: "The field '\(name)'")
-    }
-}
-
 extension Problem {
     /// A copy of the problem that names the transaction's failed operation by its index.
     func at(operation index: Int) -> Problem {

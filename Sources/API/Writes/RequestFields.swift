@@ -1,3 +1,4 @@
+import Hummingbird
 import MariaDBClient
 
 /// Typed access to the fields of a JSON request body, with errors that name the field.
@@ -32,6 +33,10 @@ struct RequestFields {
             throw .badRequest("The field '\(name)' must be a string, not \(value.kindName).")
         }
         return text
+    }
+
+    func nested(_ name: String) throws(Problem) -> RequestFields {
+        try RequestFields(try required(name), place: "The field '\(name)'")
     }
 
     func table() throws(Problem) -> TableName { try TableName(try string("table")) }
@@ -73,11 +78,7 @@ struct RequestFields {
 
     /// A string field; nil if it is missing or null.
     func optionalString(_ name: String) throws(Problem) -> String? {
-        guard let value = self[name] else { return nil }
-        guard case .string(let text) = value else {
-            throw .badRequest("The field '\(name)' must be a string, not \(value.kindName).")
-        }
-        return text
+        self[name] == nil ? nil : try string(name)
     }
 
     /// An integer field within `range`; nil if it is missing or null.
@@ -113,11 +114,9 @@ struct RequestFields {
         guard elements.count <= RequestFields.parametersMax else {
             throw .badRequest("One statement takes at most \(RequestFields.parametersMax) values in '\(name)'.")
         }
-        var values: [SQLValue] = []
-        for (index, element) in elements.enumerated() {
-            values.append(try SQLValue(element, field: "\(name)[\(index)]"))
+        return try elements.indices.map { index throws(Problem) in
+            try SQLValue(elements[index], field: "\(name)[\(index)]")
         }
-        return values
     }
 
     /// The MariaDB protocol counts bind parameters in 16 bits.
@@ -128,5 +127,27 @@ struct RequestFields {
             throw .badRequest("The field '\(name)' is missing.")
         }
         return member.value
+    }
+}
+
+extension BigIntegers {
+    /// Reads the `big_integers` query parameter. Returns nil if it is absent.
+    init?(_ request: Request) throws(Problem) {
+        guard let text = request.uri.queryParameters["big_integers"] else { return nil }
+        guard let choice = BigIntegers(rawValue: String(text)) else {
+            throw .badRequest("big_integers must be number or string, not '\(text.prefix(40))'.")
+        }
+        self = choice
+    }
+}
+
+extension JSONValue {
+    /// Parses a request body, reporting invalid JSON as 400 Bad Request.
+    init(body: [UInt8]) throws(Problem) {
+        do {
+            self = try JSONParser.parse(body)
+        } catch {
+            throw .badRequest("The body is not JSON: \(error.description).")
+        }
     }
 }

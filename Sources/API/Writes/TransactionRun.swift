@@ -29,82 +29,46 @@ struct TransactionRun: Sendable {
 
     /// - Throws: Only errors from before COMMIT, so a thrown error means that nothing was written.
     func execute(_ session: SQLSession) throws(SQLError) -> End {
-        if let key {
-            do throws(SQLError) {
-                if let known = try IdempotencyStore.find(key, session) { return try Self.replay(known, key, session) }
-            } catch {
-                guard IdempotencyStore.isMissing(error) else { throw error }
-                return .noStore(account: try session.query("SELECT CURRENT_USER()").scalar ?? "")
-            }
-        }
+        if let key, let end = try Self.lookUp(key, session) { return end }
         try session.query("START TRANSACTION")
-        switch outcome(of: session) {
-        case .success(let results): return try commit(results, session)
-        case .failure(.claimed):
-            try session.query("ROLLBACK")
-            // Another request committed this idempotency key after the first lookup.
-            if let key, let known = try IdempotencyStore.find(key, session) {
-                return try Self.replay(known, key, session)
-            }
-            return .refused(IdempotencyStore.inUse)
-        case .failure(.problem(let problem)):
-            return .refused(rollBack(problem, session))
-        }
-    }
-
-    private enum Failure: Error {
-        case problem(Problem)
-        /// Another request has already inserted the idempotency key.
-        case claimed
-    }
-
-    // MARK: Steps
-
-    private func outcome(of session: SQLSession) -> Result<[OperationResult], Failure> {
-        do throws(Failure) {
-            try claim(session)
-            let dialect = try dialect(of: session)
-            var results: [OperationResult] = []
-            for (index, step) in steps.enumerated() {
-                do throws(Problem) {
-                    results.append(try run(step, dialect, session))
-                } catch {
-                    throw .problem(steps.count > 1 || step.isForeign ? error.at(operation: index) : error)
-                }
-            }
-            if key != nil { try keep(results, session) }
-            return .success(results)
-        } catch {
-            return .failure(error)
-        }
-    }
-
-    private func claim(_ session: SQLSession) throws(Failure) {
-        guard let key else { return }
         do throws(SQLError) {
-            try IdempotencyStore.claim(key, session)
+            if let key { try IdempotencyStore.claim(key, session) }
         } catch {
-            switch error.errno {
-            case 1062: throw .claimed
-            case 1205: throw .problem(IdempotencyStore.inUse)
-            default: throw .problem(Problem(beforeCommit: error))
+            guard error.errno == 1062, let key else {
+                let problem = error.errno == 1205 ? IdempotencyStore.inUse : Problem(beforeCommit: error)
+                return .refused(rollBack(problem, session))
+            }
+            // Another request committed this idempotency key after the first lookup.
+            try session.query("ROLLBACK")
+            return try Self.replay(key, session) ?? .refused(IdempotencyStore.inUse)
+        }
+        let results: [OperationResult]
+        do { results = try runSteps(session) } catch { return .refused(rollBack(error, session)) }
+        return try commit(results, session)
+    }
+
+    // MARK: Executing the statements
+
+    private func runSteps(_ session: SQLSession) throws(Problem) -> [OperationResult] {
+        let dialect = try dialect(of: session)
+        var results: [OperationResult] = []
+        for (index, step) in steps.enumerated() {
+            do { results.append(try run(step, dialect, session)) } catch {
+                throw steps.count > 1 || step.isForeign ? error.at(operation: index) : error
             }
         }
-    }
-
-    private func keep(_ results: [OperationResult], _ session: SQLSession) throws(Failure) {
-        guard let key else { return }
-        do throws(SQLError) { try IdempotencyStore.keep(results, of: key, session) } catch {
-            throw .problem(Problem(beforeCommit: error))
+        if let key {
+            do { try IdempotencyStore.keep(results, of: key, session) } catch { throw Problem(beforeCommit: error) }
         }
+        return results
     }
 
-    private func dialect(of session: SQLSession) throws(Failure) -> SQLDialect {
+    private func dialect(of session: SQLSession) throws(Problem) -> SQLDialect {
         guard steps.contains(where: \.isForeign) else { return [] }
         do throws(SQLError) {
             return SQLDialect(sqlMode: try session.query("SELECT @@sql_mode").scalar ?? "")
         } catch {
-            throw .problem(Problem(beforeCommit: error))
+            throw Problem(beforeCommit: error)
         }
     }
 
@@ -171,9 +135,19 @@ struct TransactionRun: Sendable {
         }
     }
 
-    static func replay(
-        _ known: IdempotencyStore.Known, _ key: IdempotentRequest, _ session: SQLSession
-    ) throws(SQLError) -> End {
+    // MARK: Repeated requests
+
+    /// Checks an idempotency key before a write. Returns nil if the key is new and the table of keys is usable.
+    static func lookUp(_ key: IdempotentRequest, _ session: SQLSession) throws(SQLError) -> End? {
+        do { return try replay(key, session) } catch {
+            guard IdempotencyStore.isMissing(error) else { throw error }
+            return .noStore(account: try session.query("SELECT CURRENT_USER()").scalar ?? "")
+        }
+    }
+
+    /// The outcome for a request whose idempotency key is already stored; nil if it is not.
+    static func replay(_ key: IdempotentRequest, _ session: SQLSession) throws(SQLError) -> End? {
+        guard let known = try IdempotencyStore.find(key, session) else { return nil }
         guard known.fingerprint == key.fingerprint else { return .refused(IdempotencyStore.reused) }
         guard let results = known.results else { return .refused(IdempotencyStore.unfinished) }
         return .replayed(results, position: try session.query("SELECT @@gtid_binlog_pos").scalar ?? "")

@@ -8,27 +8,11 @@ extension WriteExecutor {
         _ ddl: DDLStatement, _ key: IdempotentRequest?, on pool: SQLPool, by deadline: ContinuousClock.Instant
     ) async throws(Problem) -> WriteAnswer {
         guard let key else { return try await run(ddl, on: pool, by: deadline) }
-        var mayMakeStore = true
-        while true {
+        let answer = try await respond { () throws(Problem) in
             guard let held = underWay.begin(key.key) else { throw IdempotencyStore.inUse }
-            switch try await run(ddl, key, held, on: pool, by: deadline) {
-            case .committed(let results, let gtid):
-                return WriteAnswer(
-                    lsn: await lsn(of: gtid), gtid: gtid, affectedRows: results.first?.affectedRows ?? 0)
-            case .replayed(let results, let position):
-                return WriteAnswer(
-                    gtid: position.isEmpty ? nil : position, affectedRows: results.first?.affectedRows ?? 0,
-                    replayed: true)
-            case .refused(let problem): throw problem
-            case .noStore(let account):
-                guard mayMakeStore else {
-                    throw .unavailable(
-                        "The table of idempotency keys can't be used by \(account).", retryAfterSeconds: 5)
-                }
-                mayMakeStore = false
-                try await makeStore(for: account)
-            }
+            return try await run(ddl, key, held, on: pool, by: deadline)
         }
+        return WriteAnswer(answer)
     }
 
     private func run(
@@ -101,21 +85,14 @@ extension WriteExecutor {
     private static func intend(
         _ key: IdempotentRequest, _ session: SQLSession
     ) throws(SQLError) -> TransactionRun.End? {
-        do throws(SQLError) {
-            if let known = try IdempotencyStore.find(key, session) {
-                return try TransactionRun.replay(known, key, session)
-            }
-        } catch {
-            guard IdempotencyStore.isMissing(error) else { throw error }
-            return .noStore(account: try session.query("SELECT CURRENT_USER()").scalar ?? "")
-        }
+        if let end = try TransactionRun.lookUp(key, session) { return end }
         do throws(SQLError) {
             try IdempotencyStore.claim(key, session)
             return nil
         } catch {
             if error.errno == 1205 { return .refused(IdempotencyStore.inUse) }
-            guard error.errno == 1062, let known = try IdempotencyStore.find(key, session) else { throw error }
-            return try TransactionRun.replay(known, key, session)
+            guard error.errno == 1062, let end = try TransactionRun.replay(key, session) else { throw error }
+            return end
         }
     }
 }
@@ -137,7 +114,7 @@ final class KeysUnderWay: Sendable {
 final class KeyUnderWay: Sendable {
     private let key: String
     private let keys: KeysUnderWay
-    private let isHeld = Mutex(true)
+    private let isHeld = Atomic(true)
 
     fileprivate init(_ key: String, in keys: KeysUnderWay) {
         self.key = key
@@ -147,10 +124,6 @@ final class KeyUnderWay: Sendable {
     deinit { end() }
 
     func end() {
-        let wasHeld = isHeld.withLock { isHeld in
-            defer { isHeld = false }
-            return isHeld
-        }
-        if wasHeld { keys.end(key) }
+        if isHeld.exchange(false, ordering: .relaxed) { keys.end(key) }
     }
 }

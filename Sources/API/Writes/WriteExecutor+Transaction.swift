@@ -6,24 +6,33 @@ extension WriteExecutor {
     func transact(
         _ operations: [Operation], _ key: IdempotentRequest?, on pool: SQLPool, by deadline: ContinuousClock.Instant
     ) async throws(Problem) -> TransactionAnswer {
-        var mayMakeStore = true
         var mayPlanAgain = true
+        return try await respond { () throws(Problem) in
+            while true {
+                let plan = try await plan(operations, on: pool, by: deadline)
+                let end = try await run(plan.steps, key, on: pool, by: deadline)
+                guard case .refused(let problem) = end, mayPlanAgain, plan.usedCache, let errno = problem.errno,
+                    InsertPlanner.schemaErrors.contains(errno)
+                else { return end }
+                // The cached table metadata may be stale. Everything was rolled back, so plan and try once more.
+                mayPlanAgain = false
+                metadata.forgetAll()
+            }
+        }
+    }
+
+    /// Runs `attempt` and builds the response. If the table of idempotency keys is missing, creates it and retries once.
+    func respond(
+        _ attempt: () async throws(Problem) -> TransactionRun.End
+    ) async throws(Problem) -> TransactionAnswer {
+        var mayMakeStore = true
         while true {
-            let plan = try await plan(operations, on: pool, by: deadline)
-            switch try await run(plan.steps, key, on: pool, by: deadline) {
+            switch try await attempt() {
             case .committed(let results, let gtid):
                 return TransactionAnswer(lsn: await lsn(of: gtid), gtid: gtid, results: results)
             case .replayed(let results, let position):
                 return TransactionAnswer(gtid: position.isEmpty ? nil : position, results: results, replayed: true)
-            case .refused(let problem):
-                // The cached table metadata may be stale. Everything was rolled back, so plan and try once more.
-                guard mayPlanAgain, plan.usedCache, let errno = problem.errno,
-                    InsertPlanner.schemaErrors.contains(errno)
-                else {
-                    throw problem
-                }
-                mayPlanAgain = false
-                metadata.forgetAll()
+            case .refused(let problem): throw problem
             case .noStore(let account):
                 guard mayMakeStore else {
                     throw .unavailable(
@@ -35,7 +44,7 @@ extension WriteExecutor {
         }
     }
 
-    func makeStore(for account: String) async throws(Problem) {
+    private func makeStore(for account: String) async throws(Problem) {
         do {
             try await cluster.prepareIdempotency(account: account)
         } catch {
@@ -96,15 +105,5 @@ extension WriteExecutor {
             }
         }
         return (steps, usedCache)
-    }
-}
-
-extension WriteAnswer {
-    /// Converts the response of a transaction that has a single operation.
-    init(_ answer: TransactionAnswer) {
-        let result = answer.results.first
-        self.init(
-            lsn: answer.lsn, gtid: answer.gtid, id: result?.id, affectedRows: result?.affectedRows ?? 0,
-            replayed: answer.replayed)
     }
 }

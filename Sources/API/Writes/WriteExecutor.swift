@@ -85,12 +85,6 @@ struct WriteExecutor: Sendable {
     }
 }
 
-/// The response body of any write route.
-enum WriteReply: Sendable {
-    case single(WriteAnswer)
-    case transaction(TransactionAnswer)
-}
-
 /// What MariaDB reports for an autocommitted statement: affected rows, insert ID and GTID.
 struct WriteOutcome: Sendable {
     var affectedRows: UInt64

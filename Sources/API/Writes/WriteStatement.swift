@@ -4,12 +4,9 @@ import MariaDBClient
 struct WriteStatement: Sendable, Hashable {
     var sql: String
     var parameters: [SQLValue]
+}
 
-    init(sql: String, parameters: [SQLValue]) {
-        self.sql = sql
-        self.parameters = parameters
-    }
-
+extension WriteStatement {
     init(_ insert: WriteRequest.Insert) {
         let columns = insert.values.map(\.column.quoted).joined(separator: ", ")
         let marks = Array(repeating: "?", count: insert.values.count).joined(separator: ", ")

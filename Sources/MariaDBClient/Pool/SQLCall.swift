@@ -30,8 +30,7 @@ final class SQLCall<Value: Sendable>: Sendable {
             guard state.result == nil else { return nil }
             state.progress = .settled
             state.result = result
-            defer { state.continuation = nil }
-            return state.continuation
+            return state.continuation.take()
         }
         continuation?.resume(returning: result)
     }

@@ -68,8 +68,6 @@ public final class SQLPool: Sendable {
                 body(session)
                 guard case .success(let open) = session else { return false }
                 return !open.isLost && SQLPool.isClean(open)
-            } begin: {
-                true
             })
     }
 
@@ -83,8 +81,6 @@ public final class SQLPool: Sendable {
                 // A failed KILL is harmless: the query has already finished, or will hit its time limit.
             }
             return !open.isLost
-        } begin: {
-            true
         }
         do throws(SQLError) { try killers.submit(work) } catch {
             // The kill queue is closed or full, so the statement runs until its own time limit.
@@ -108,15 +104,10 @@ public final class SQLPool: Sendable {
     ) -> (Result<Value, SQLError>, keeps: Bool) {
         do {
             let open = try session.get()
-            let value: Value
-            do throws(SQLError) {
-                value = try body(open)
-            } catch {
-                return (.failure(error), keeps: !open.isLost && (keepsTransactions || isClean(open)))
-            }
-            return (.success(value), keeps: keepsTransactions || isClean(open))
+            return (.success(try body(open)), keeps: keepsTransactions || isClean(open))
         } catch {
-            return (.failure(error), keeps: false)
+            guard case .success(let open) = session, !open.isLost else { return (.failure(error), keeps: false) }
+            return (.failure(error), keeps: keepsTransactions || isClean(open))
         }
     }
 

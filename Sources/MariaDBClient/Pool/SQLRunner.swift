@@ -3,9 +3,7 @@ import Synchronization
 /// One MariaDB session on its own thread, for async callers. It suits probes and administration, whose calls are
 /// sequential and must not hang on an unresponsive server.
 public final class SQLRunner: Sendable {
-    private let configuration: SQLConfiguration
-    private let name: String
-    private let keepsTransactions: Bool
+    private let makePool: @Sendable () -> SQLPool
     private let pool: Mutex<SQLPool>
     /// The default deadline for calls that specify none.
     public let deadline: Duration
@@ -16,11 +14,13 @@ public final class SQLRunner: Sendable {
         _ configuration: SQLConfiguration, deadline: Duration = .seconds(5), name: String = "sql-runner",
         keepsTransactions: Bool = false
     ) {
-        self.configuration = configuration
         self.deadline = deadline
-        self.name = name
-        self.keepsTransactions = keepsTransactions
-        pool = Mutex(SQLRunner.pool(configuration, deadline: deadline, name: name, keepsTransactions))
+        makePool = {
+            SQLPool(
+                configuration, size: 1, queueMax: 64, deadline: deadline, name: name,
+                keepsTransactions: keepsTransactions)
+        }
+        pool = Mutex(makePool())
     }
 
     deinit { close() }
@@ -44,21 +44,10 @@ public final class SQLRunner: Sendable {
     /// outcome is unknown. The old thread exits with its connection: usually at once, and at the latest after the
     /// connect timeout.
     public func abandon() {
-        let fresh = SQLRunner.pool(configuration, deadline: deadline, name: name, keepsTransactions)
-        let stuck = pool.withLock { pool in
-            defer { pool = fresh }
-            return pool
-        }
+        let stuck = pool.withLock { exchange(&$0, with: makePool()) }
         stuck.close(interrupting: true)
     }
 
     /// Closes the session and rejects further calls.
     public func close(interrupting: Bool = true) { pool.withLock { $0 }.close(interrupting: interrupting) }
-
-    private static func pool(
-        _ configuration: SQLConfiguration, deadline: Duration, name: String, _ keepsTransactions: Bool
-    ) -> SQLPool {
-        SQLPool(
-            configuration, size: 1, queueMax: 64, deadline: deadline, name: name, keepsTransactions: keepsTransactions)
-    }
 }

@@ -8,7 +8,7 @@ final class SessionThreads: @unchecked Sendable {
         /// Receives a session, or the error that prevented one. Returns whether the session may be reused.
         let run: @Sendable (Result<SQLSession, SQLError>) -> Bool
         /// Called before a session is opened. Returning false skips the work.
-        let begin: @Sendable () -> Bool
+        var begin: @Sendable () -> Bool = { true }
     }
 
     private let configuration: SQLConfiguration

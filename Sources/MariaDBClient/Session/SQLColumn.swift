@@ -27,12 +27,6 @@ public struct SQLColumn: Sendable, Hashable {
     /// The SQL type name without lengths, such as `BIGINT UNSIGNED`, `VARBINARY` or `UUID`.
     public var type: String
     public var kind: Kind
-
-    public init(name: String, type: String, kind: Kind) {
-        self.name = name
-        self.type = type
-        self.kind = kind
-    }
 }
 
 extension SQLColumn {

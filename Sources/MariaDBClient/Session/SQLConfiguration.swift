@@ -36,7 +36,6 @@ public struct SQLConfiguration: Sendable, Hashable {
     public var connectTimeout: Duration
     /// The timeout for one read from the server. Nil waits forever, as a commit that waits for the quorum must.
     public var readTimeout: Duration?
-    public var writeTimeout: Duration?
     /// The largest packet, and thus row, accepted from the server; nil for libmariadb's default of 1 GiB.
     public var packetBytesMax: Int?
     /// The character set requested in the handshake. Results are always decoded as UTF-8.
@@ -46,8 +45,7 @@ public struct SQLConfiguration: Sendable, Hashable {
 
     public init(
         address: Address, user: String, password: String? = nil, database: String? = nil, tls: TLS? = nil,
-        connectTimeout: Duration = .seconds(5), readTimeout: Duration? = nil, writeTimeout: Duration? = nil,
-        initStatements: [String] = []
+        connectTimeout: Duration = .seconds(5), readTimeout: Duration? = nil, initStatements: [String] = []
     ) {
         self.address = address
         self.user = user
@@ -56,7 +54,6 @@ public struct SQLConfiguration: Sendable, Hashable {
         self.tls = tls
         self.connectTimeout = connectTimeout
         self.readTimeout = readTimeout
-        self.writeTimeout = writeTimeout
         self.initStatements = initStatements
     }
 }

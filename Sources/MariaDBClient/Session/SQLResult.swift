@@ -1,27 +1,15 @@
 /// A statement's fully buffered result. For results of unknown size, use ``SQLSession/stream(_:row:)``.
 public struct SQLResult: Sendable, Hashable {
     /// The columns' names; empty for a statement without a result set.
-    public var columns: [String]
+    public var columns: [String] = []
     /// The values as text, in the order of `columns`; nil is NULL. Bytes that are not UTF-8 are replaced.
-    public var rows: [[String?]]
-    public var affectedRows: UInt64
+    public var rows: [[String?]] = []
+    public var affectedRows: UInt64 = 0
     /// The first AUTO_INCREMENT value that the statement generated; 0 if there was none.
-    public var lastInsertID: UInt64
-    public var warnings: Int
+    public var lastInsertID: UInt64 = 0
+    public var warnings = 0
     /// The tracked system variables (`session_track_system_variables`) that the server reported as changed.
-    public var trackedVariables: [String: String]
-
-    public init(
-        columns: [String] = [], rows: [[String?]] = [], affectedRows: UInt64 = 0, lastInsertID: UInt64 = 0,
-        warnings: Int = 0, trackedVariables: [String: String] = [:]
-    ) {
-        self.columns = columns
-        self.rows = rows
-        self.affectedRows = affectedRows
-        self.lastInsertID = lastInsertID
-        self.warnings = warnings
-        self.trackedVariables = trackedVariables
-    }
+    public var trackedVariables: [String: String] = [:]
 
     /// The first value of the first row; nil when there is none or it is NULL.
     public var scalar: String? { rows.first?.first ?? nil }

@@ -42,7 +42,6 @@ extension SQLSession {
         }
         set(MYSQL_OPT_CONNECT_TIMEOUT, configuration.connectTimeout.secondsForClientLibrary)
         if let timeout = configuration.readTimeout { set(MYSQL_OPT_READ_TIMEOUT, timeout.secondsForClientLibrary) }
-        if let timeout = configuration.writeTimeout { set(MYSQL_OPT_WRITE_TIMEOUT, timeout.secondsForClientLibrary) }
         set(MYSQL_OPT_LOCAL_INFILE, 0)
         if let bytes = configuration.packetBytesMax {
             withUnsafePointer(to: UInt(bytes)) { _ = mysql_options(handle, MYSQL_OPT_MAX_ALLOWED_PACKET, $0) }

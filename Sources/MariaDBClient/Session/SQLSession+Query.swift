@@ -19,22 +19,9 @@ extension SQLSession {
     }
 
     private func query(_ send: (UnsafeMutablePointer<MYSQL>) -> CInt) throws(SQLError) -> SQLResult {
-        var result = SQLResult()
-        var isFirst = true
-        try run(send) { set throws(SQLError) in
-            guard isFirst, let set else { return }
-            isFirst = false
-            result.columns = SQLSession.columnNames(of: set)
-            let count = Int(mysql_num_fields(set))
-            try self.forEachRow(of: set) { row throws(SQLError) in
-                result.rows.append((0..<count).map { row[$0] })
-            }
-        } counters: { handle, hasRows in
-            result.affectedRows = hasRows ? 0 : mysql_affected_rows(handle)
-            result.lastInsertID = mysql_insert_id(handle)
-            result.warnings = Int(mysql_warning_count(handle))
-            result.trackedVariables.merge(self.trackedVariables(of: handle)) { _, last in last }
-        }
+        var rows: [[String?]] = []
+        var result = try run(send) { row in rows.append((0..<row.count).map { row[$0] }) }
+        result.rows = rows
         return result
     }
 
@@ -45,53 +32,42 @@ extension SQLSession {
     public func stream(
         _ sql: String, row body: (borrowing SQLRow) throws(SQLError) -> Void
     ) throws(SQLError) -> [String] {
-        var columns: [String] = []
-        var isFirst = true
-        try run {
-            SQLSession.send(sql, $0)
-        } result: { set throws(SQLError) in
-            guard isFirst, let set else { return }
-            isFirst = false
-            columns = SQLSession.columnNames(of: set)
-            try self.forEachRow(of: set, body)
-        } counters: { _, _ in
-        }
-        return columns
+        try run({ SQLSession.send(sql, $0) }, row: body).columns
     }
 
     private static func send(_ sql: String, _ handle: UnsafeMutablePointer<MYSQL>) -> CInt {
-        var text = sql
-        return text.withUTF8 { utf8 in
-            utf8.withMemoryRebound(to: CChar.self) { mysql_real_query(handle, $0.baseAddress, UInt($0.count)) }
-        }
+        sql.withCString { mysql_real_query(handle, $0, UInt(sql.utf8.count)) }
     }
 
-    /// Sends a statement and iterates over its results. `result` receives each result set, or nil for an OK packet.
+    /// Sends a statement and reads all its results. The rows of the first result set go to `row`.
+    /// - Returns: The column names and the counters, without rows.
     private func run(
-        _ send: (UnsafeMutablePointer<MYSQL>) -> CInt,
-        result body: (UnsafeMutablePointer<MYSQL_RES>?) throws(SQLError) -> Void,
-        counters: (_ handle: UnsafeMutablePointer<MYSQL>, _ hasRows: Bool) -> Void
-    ) throws(SQLError) {
+        _ send: (UnsafeMutablePointer<MYSQL>) -> CInt, row: (borrowing SQLRow) throws(SQLError) -> Void
+    ) throws(SQLError) -> SQLResult {
         let handle = try openHandle()
         let began = ContinuousClock.now
         guard send(handle) == 0 else { throw failure(of: handle, since: began) }
+        var result = SQLResult()
         var firstError: SQLError?
         repeat {
             let set = mysql_use_result(handle)
             if set == nil, mysql_field_count(handle) > 0 { throw failure(of: handle, since: began) }
-            do {
-                if firstError == nil { try body(set) }
-            } catch {
-                firstError = error
+            if let set, result.columns.isEmpty {
+                result.columns = SQLSession.columnNames(of: set)
+                do { try forEachRow(of: set, row) } catch { firstError = error }
             }
             // `mysql_free_result` drains unread rows, which keeps the session usable.
             if let set { mysql_free_result(set) }
-            counters(handle, set != nil)
+            result.affectedRows = set == nil ? mysql_affected_rows(handle) : 0
+            result.lastInsertID = mysql_insert_id(handle)
+            result.warnings = Int(mysql_warning_count(handle))
+            result.trackedVariables.merge(trackedVariables(of: handle)) { _, last in last }
             let next = mysql_next_result(handle)
             if next > 0 { throw firstError ?? failure(of: handle, since: began) }
             if next < 0 { break }
         } while true
         if let firstError { throw firstError }
+        return result
     }
 
     private func forEachRow(
@@ -113,9 +89,6 @@ extension SQLSession {
             fields[index].name.map { String(cString: $0) } ?? ""
         }
     }
-}
-
-extension SQLSession {
     /// An SQL expression that is 1 on a read-only server, and otherwise 0. From MariaDB 12 on, the variable is an enumeration whose
     /// values all count as false.
     public static let isReadOnly = "(CONCAT(@@global.read_only) NOT IN ('0', 'OFF'))"

@@ -1,4 +1,5 @@
 import CMariaDB
+import Glibc
 import Synchronization
 
 /// A connection to a MariaDB server through libmariadb. Every call blocks its thread, so never use it from a Swift
@@ -67,22 +68,21 @@ public final class SQLSession: @unchecked Sendable {
     /// Makes `text` safe between single quotes, for this session's character set and SQL mode.
     public func escape(_ text: String) throws(SQLError) -> String {
         let handle = try openHandle()
-        var source = text
-        return source.withUTF8 { utf8 in
-            String(unsafeUninitializedCapacity: utf8.count * 2 + 1) { target in
-                guard let base = utf8.baseAddress, let start = target.baseAddress else { return 0 }
-                return start.withMemoryRebound(to: CChar.self, capacity: target.count) { output in
-                    base.withMemoryRebound(to: CChar.self, capacity: utf8.count) { input in
-                        Int(mysql_real_escape_string(handle, output, input, UInt(utf8.count)))
-                    }
-                }
-            }
+        let count = text.utf8.count
+        return String(unsafeUninitializedCapacity: count * 2 + 1) { output in
+            text.withCString { Int(mysql_real_escape_string(handle, output.baseAddress, $0, UInt(count))) }
         }
     }
 
     /// Shuts the socket down, from any thread. A blocked call returns at once with ``SQLError/Kind/lost``. The
     /// statement is not killed, because a KILL would release a commit that waits for the quorum.
     public func interrupt() { socket.cut() }
+
+    /// Disconnects the session and marks it as lost, so that no pool reuses it.
+    public func discard() {
+        isLost = true
+        interrupt()
+    }
 
     /// Sends COM_QUIT and closes the connection. Idempotent.
     public func close() {
@@ -157,14 +157,6 @@ enum ClientLibrary {
     }
 }
 
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#elseif canImport(Darwin)
-    import Darwin
-#endif
-
 /// A second descriptor of a session's socket. libmariadb closes its own whenever it likes; through this one any thread may
 /// cut the connection without hitting a descriptor that has been reused.
 final class SessionSocket: Sendable {
@@ -195,10 +187,8 @@ final class SessionSocket: Sendable {
 
     func close() {
         descriptor.withLock { descriptor in
-            if descriptor >= 0 { _ = systemClose(descriptor) }
+            if descriptor >= 0 { _ = Glibc.close(descriptor) }
             descriptor = -1
         }
     }
 }
-
-private func systemClose(_ descriptor: Int32) -> Int32 { close(descriptor) }

@@ -28,8 +28,6 @@ public struct ReplicaChannel: Sendable, Hashable {
     public var receivedPosition: GTIDPosition?
     /// `Gtid_Slave_Pos`: the position that the channel has applied.
     public var appliedPosition: GTIDPosition?
-    public var ioStateText: String
-    public var sqlStateText: String
 
     public var isRunning: Bool { io == .running && isApplying }
     /// The lag as a `Double`. `map(Double.init)` would pick `init(bitPattern:)` and turn 12 s into 6e-323 s.
@@ -46,8 +44,6 @@ public struct ReplicaChannel: Sendable, Hashable {
         secondsBehind = row["Seconds_Behind_Master"].flatMap { UInt64($0) }
         receivedPosition = row["Gtid_IO_Pos"].flatMap { GTIDPosition($0) }
         appliedPosition = row["Gtid_Slave_Pos"].flatMap { GTIDPosition($0) }
-        ioStateText = row["Slave_IO_State"] ?? ""
-        sqlStateText = row["Slave_SQL_Running_State"] ?? ""
     }
 
     private static func failure(_ errno: String?, _ message: String?) -> Failure? {

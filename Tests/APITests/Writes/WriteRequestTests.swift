@@ -104,7 +104,12 @@ import Testing
             ("RENAME TABLE a TO b", nil), ("TRUNCATE t", nil), ("CREATE TABLE t (a TEXT DEFAULT ';')", nil),
             ("CREATE TABLE `a;b` (c INT COMMENT \"x;y\\\";z\")", nil),
             ("CREATE PROCEDURE p() BEGIN SELECT 1; SELECT 2; END", nil),
-            ("DROP TABLE IF EXISTS t; ;;", "DROP TABLE IF EXISTS t"),
+            ("CREATE /*!50003 PROCEDURE p() IF 1 THEN DO 1; END IF */", nil),
+            (
+                "CREATE TABLE größe (a INT) /*!50100 COMMENT 'ü' */;",
+                "CREATE TABLE größe (a INT) /*!50100 COMMENT 'ü' */"
+            ),
+            ("DROP TABLE 'unterminated;", nil), ("DROP TABLE IF EXISTS t; ;;", "DROP TABLE IF EXISTS t"),
         ])
     func ddl(_ text: String, _ expected: String?) throws {
         #expect(try DDLStatement(text).sql == expected ?? text)

@@ -59,14 +59,6 @@ final class AccessAudit: Sendable {
         return context.address ?? "the agent's socket"
     }
 
-    static func status(of error: any Error) -> Int {
-        switch error {
-        case let problem as Problem: problem.status
-        case let error as any HTTPResponseError: error.status.code
-        default: 500
-        }
-    }
-
     private static func metadata(_ request: Request, _ context: APIContext) -> Logger.Metadata {
         [
             "method": "\(request.method)", "path": "\(request.uri.path.prefix(200))",

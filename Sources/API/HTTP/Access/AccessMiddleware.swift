@@ -3,8 +3,6 @@ import Hummingbird
 
 /// Authorizes, rate-limits and audits each request to the routes behind it.
 struct AccessMiddleware: RouterMiddleware {
-    typealias Context = APIContext
-
     let policy: AccessPolicy
     let act: AccessPolicy.Act
     let audit: AccessAudit
@@ -29,13 +27,10 @@ struct AccessMiddleware: RouterMiddleware {
             try limit(principal, context)
             context.principal = principal
             let begun = ContinuousClock.now
-            do {
-                let response = try await next(request, context)
-                audit.done(act, request, context, status: response.status.code, since: begun)
-                return response
-            } catch {
-                audit.done(act, request, context, status: AccessAudit.status(of: error), since: begun)
-                throw error
+            return try await Response.observingStatus {
+                try await next(request, context)
+            } onStatus: {
+                audit.done(act, request, context, status: $0, since: begun)
             }
         }
     }

@@ -11,11 +11,8 @@ extension APIOperation {
         APIOperation(
             method: "GET", path: "/health/galera", need: .nothing, summary: "Which Galera nodes are healthy",
             description: "200 when one of them is, or the named one; for a load balancer's checks.",
-            parameters: [
-                Parameter(
-                    name: "endpoint", place: .query, description: "One node, `host:port`.",
-                    schema: #"{"type":"string"}"#)
-            ], answer: "GaleraEndpoints", failures: [404, 503]),
+            parameters: [Parameter(name: "endpoint", place: .query, description: "The `host:port` of one node.")],
+            answer: "GaleraEndpoints", failures: [404, 503]),
     ]
 
     private static let status: [APIOperation] = [
@@ -52,9 +49,7 @@ extension APIOperation {
         APIOperation(method: "GET", path: "/", need: .nothing, summary: "The web console"),
         APIOperation(
             method: "GET", path: "/console/{file}", need: .nothing, summary: "A file that the web console loads",
-            parameters: [
-                Parameter(name: "file", place: .path, description: "Its name.", schema: #"{"type":"string"}"#)
-            ], failures: [404]),
+            parameters: [Parameter(name: "file", place: .path, description: "The file name.")], failures: [404]),
         APIOperation(
             method: "GET", path: "/console/events", need: .status, summary: "What the web console shows, as it changes",
             description:
@@ -111,21 +106,17 @@ extension APIOperation {
             answer: "MembershipChange", failures: [404, 409, 413, 415, 503, 504]),
         APIOperation(
             method: "DELETE", path: "/cluster/members/{id}", need: .administer, summary: "Remove a member",
-            parameters: [
-                Parameter(name: "id", place: .path, description: "Its `node.id`.", schema: #"{"type":"string"}"#)
-            ], answer: "MembershipChange", failures: [404, 409, 503, 504]),
+            parameters: [.memberID], answer: "MembershipChange", failures: [404, 409, 503, 504]),
         APIOperation(
             method: "POST", path: "/cluster/members/{id}/role", need: .administer,
             summary: "Make a learner a voter, or a voter a learner",
-            parameters: [
-                Parameter(name: "id", place: .path, description: "Its `node.id`.", schema: #"{"type":"string"}"#)
-            ], body: "RoleChange", answer: "MembershipChange", failures: [404, 409, 413, 415, 503, 504]),
+            parameters: [.memberID], body: "RoleChange", answer: "MembershipChange",
+            failures: [404, 409, 413, 415, 503, 504]),
         APIOperation(
             method: "POST", path: "/cluster/members/{id}/rebuild", need: .administer,
             summary: "Replace a member's database by a copy of another member's",
-            parameters: [
-                Parameter(name: "id", place: .path, description: "Its `node.id`.", schema: #"{"type":"string"}"#)
-            ], body: "Rebuild", needsBody: false, answer: "Member", failures: [404, 409, 413, 415, 503]),
+            parameters: [.memberID], body: "Rebuild", needsBody: false, answer: "Member",
+            failures: [404, 409, 413, 415, 503]),
         APIOperation(
             method: "POST", path: "/cluster/trust-database", need: .administer,
             summary: "Continue with this node's database although it is in doubt",

@@ -27,7 +27,7 @@ struct APIOperation: Sendable {
         var place: Place
         var description: String
         /// The parameter's JSON schema, as JSON text.
-        var schema: String
+        var schema = #"{"type":"string"}"#
     }
 
     var method: String
@@ -58,8 +58,8 @@ extension APIOperation.Parameter {
         description:
             "Makes the request safe to repeat: it is executed once at most, and a repeated one gets the first answer.",
         schema: #"{"type":"string","minLength":1,"maxLength":255}"#)
-    static let export = Self(
-        name: "name", place: .path, description: "An export's name in `GET /orphans`.", schema: #"{"type":"string"}"#)
+    static let memberID = Self(name: "id", place: .path, description: "The member's `node.id`.")
+    static let export = Self(name: "name", place: .path, description: "An export's name in `GET /orphans`.")
     static let bigIntegers = Self(
         name: "big_integers", place: .query,
         description: "Whether whole numbers of 64 bits are JSON numbers or strings.",

@@ -2,9 +2,9 @@ import Foundation
 import Hummingbird
 
 /// An HTTP error response in RFC 9457 format, with MariaDB's error number and SQLSTATE for database errors.
-public struct Problem: Error, Sendable, Hashable, Codable {
+struct Problem: Error, Sendable, Hashable, Codable {
     /// The problem type. In JSON it is `urn:wolfscale:problem:` followed by the raw value.
-    public enum Kind: String, Sendable, Hashable, Codable, CaseIterable {
+    enum Kind: String, Sendable, Hashable, Codable, CaseIterable {
         case badRequest = "bad-request"
         case unauthorized
         case forbidden
@@ -56,30 +56,25 @@ public struct Problem: Error, Sendable, Hashable, Codable {
         }
     }
 
-    public var kind: Kind
-    public var title: String
-    public var status: Int
+    var kind: Kind
+    var title: String
+    var status: Int
     /// The error message for the client: what happened and what to do about it.
-    public var detail: String
-    public var errno: UInt32?
-    public var sqlState: String?
+    var detail: String
+    var errno: UInt32?
+    var sqlState: String?
     /// The primary key assigned to an insert whose outcome is unknown.
-    public var id: RowID?
+    var id: RowID?
     /// The zero-based index of the transaction's operation that failed.
-    public var operation: Int?
+    var operation: Int?
     /// The value of the `Retry-After` header.
-    public var retryAfterSeconds: Int?
+    var retryAfterSeconds: Int?
 
-    public init(
-        _ kind: Kind, status: Int, _ detail: String, errno: UInt32? = nil, sqlState: String? = nil, id: RowID? = nil,
-        retryAfterSeconds: Int? = nil
-    ) {
+    init(_ kind: Kind, status: Int, _ detail: String, id: RowID? = nil, retryAfterSeconds: Int? = nil) {
         self.kind = kind
         self.title = kind.title
         self.status = status
         self.detail = detail
-        self.errno = errno
-        self.sqlState = sqlState
         self.id = id
         self.retryAfterSeconds = retryAfterSeconds
     }
@@ -90,35 +85,18 @@ public struct Problem: Error, Sendable, Hashable, Codable {
         case sqlState = "sqlstate"
         case retryAfterSeconds = "retry_after_seconds"
     }
+}
 
-    private static let typePrefix = "urn:wolfscale:problem:"
+extension Problem.Kind {
+    private static let prefix = "urn:wolfscale:problem:"
 
-    public init(from decoder: any Decoder) throws {
-        let container = try decoder.container(keyedBy: CodingKeys.self)
-        let type = try container.decode(String.self, forKey: .kind)
-        kind = Kind(rawValue: String(type.dropFirst(Problem.typePrefix.count))) ?? .other
-        title = try container.decode(String.self, forKey: .title)
-        status = try container.decode(Int.self, forKey: .status)
-        detail = try container.decode(String.self, forKey: .detail)
-        errno = try container.decodeIfPresent(UInt32.self, forKey: .errno)
-        sqlState = try container.decodeIfPresent(String.self, forKey: .sqlState)
-        id = try container.decodeIfPresent(RowID.self, forKey: .id)
-        operation = try container.decodeIfPresent(Int.self, forKey: .operation)
-        retryAfterSeconds = try container.decodeIfPresent(Int.self, forKey: .retryAfterSeconds)
+    var urn: String { Self.prefix + rawValue }
+
+    init(from decoder: any Decoder) throws {
+        self = Self(rawValue: String(try String(from: decoder).dropFirst(Self.prefix.count))) ?? .other
     }
 
-    public func encode(to encoder: any Encoder) throws {
-        var container = encoder.container(keyedBy: CodingKeys.self)
-        try container.encode(Problem.typePrefix + kind.rawValue, forKey: .kind)
-        try container.encode(title, forKey: .title)
-        try container.encode(status, forKey: .status)
-        try container.encode(detail, forKey: .detail)
-        try container.encodeIfPresent(errno, forKey: .errno)
-        try container.encodeIfPresent(sqlState, forKey: .sqlState)
-        try container.encodeIfPresent(id, forKey: .id)
-        try container.encodeIfPresent(operation, forKey: .operation)
-        try container.encodeIfPresent(retryAfterSeconds, forKey: .retryAfterSeconds)
-    }
+    func encode(to encoder: any Encoder) throws { try urn.encode(to: encoder) }
 }
 
 extension Problem {

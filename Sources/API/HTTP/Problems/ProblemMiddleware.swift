@@ -3,8 +3,6 @@ import Logging
 
 /// Converts every thrown error, including Hummingbird's own, into an RFC 9457 response.
 struct ProblemMiddleware: RouterMiddleware {
-    typealias Context = APIContext
-
     let allowed: AllowedMethods
 
     func handle(

@@ -7,179 +7,119 @@ import NIOCore
 struct AdministrationRoutes {
     let administration: any ClusterAdministration
     let intake: ChangeIntake
-    let timeout: Duration
+    /// How long a forwarded administrative request may take on the leader.
+    private let timeout = Duration.seconds(60)
 
     func add(to router: RouterGroup<APIContext>) {
-        router.post("/cluster/members") { request, _ in
-            try await change(request, needsBody: true, as: MemberAddition.self) {
-                addition throws(AdministrationError) in
-                guard !addition.id.isEmpty, !addition.address.isEmpty else {
-                    throw .invalid(reason: "The fields 'id' and 'address' must not be empty.")
-                }
-                return try await administration.addMember(addition)
-            }
-        }
+        router.post("/cluster/members", use: handler(needsBody: true, addMember))
         router.delete("/cluster/members/{id}") { request, context in
             let id = try context.parameters.require("id")
-            return try await change(request, as: Nothing.self) { _ throws(AdministrationError) in
-                try await administration.removeMember(id: id)
-            }
+            return try await respond(to: request) { (_: EmptyBody) in try await administration.removeMember(id: id) }
         }
         router.post("/cluster/members/{id}/role") { request, context in
             let id = try context.parameters.require("id")
-            return try await change(request, needsBody: true, as: RoleChangeRequest.self) {
-                wish throws(AdministrationError) in
-                try await administration.changeRole(id: id, wish)
-            }
+            return try await respond(to: request, needsBody: true) { try await administration.changeRole(id: id, $0) }
         }
         router.post("/cluster/members/{id}/rebuild") { request, context in
             let id = try context.parameters.require("id")
-            return try await change(request, as: RebuildRequest.self) { wish throws(AdministrationError) in
-                guard wish.rateMB.map({ $0 > 0 && $0 < 1e6 }) ?? true else {
-                    throw .invalid(reason: "The field 'rate_mb' must be a number above 0.")
-                }
-                return try await administration.rebuild(id: id, wish)
-            }
+            return try await respond(to: request) { try await rebuild(id: id, $0) }
         }
-        router.post("/cluster/restart-database") { request, _ in
-            try await change(request, as: Nothing.self) { _ throws(AdministrationError) in
-                try await administration.restartDatabase()
-            }
-        }
-        router.post("/cluster/trust-database") { request, _ in
-            try await change(request, as: Nothing.self) { _ throws(AdministrationError) in
-                try await administration.trustDatabase()
-            }
-        }
-        router.post("/certificate/renew") { request, _ in
-            try await change(request, as: CertificateRenewalRequest.self) { wish throws(AdministrationError) in
-                try await administration.renewCertificate(wish)
-            }
-        }
-        router.post("/backup") { request, _ in
-            try await change(request, as: Nothing.self) { _ throws(AdministrationError) in
-                try await administration.backUp()
-            }
-        }
-        router.post("/cluster/pause") { request, _ in
-            try await change(request, needsBody: true, as: PauseRequest.self) { wish throws(AdministrationError) in
-                guard (0...7 * 86_400).contains(wish.seconds) else {
-                    throw .invalid(reason: "The field 'seconds' must be from 0 to 604800.")
-                }
-                return try await administration.pause(wish)
-            }
-        }
-        router.post("/cluster/recover") { request, _ in
-            try await change(request, as: RecoveryRequest.self) { wish throws(AdministrationError) in
-                try await administration.recover(wish)
-            }
-        }
-        router.post("/cluster/verify") { request, _ in
-            try await change(request, as: VerificationRequest.self) { wish throws(AdministrationError) in
-                try await administration.verify(wish)
-            }
-        }
-        router.delete("/cluster/verify") { request, _ in
-            try await change(request, as: Nothing.self) { _ throws(AdministrationError) in
-                try await administration.stopVerification()
-            }
-        }
-        router.post("/cluster/import") { request, _ in
-            try await change(request, needsBody: true, as: ImportRequest.self) { wish throws(AdministrationError) in
-                try await administration.importData(wish)
-            }
-        }
-        router.post("/cluster/restore-account") { request, _ in
-            try await change(request, needsBody: true, as: RestoreAccountRequest.self) {
-                wish throws(AdministrationError) in try await administration.makeRestoreAccount(wish)
-            }
-        }
-        router.post("/cluster/switchover") { request, _ in
-            try await change(request, as: SwitchoverRequest.self) { wish throws(AdministrationError) in
-                try await administration.switchover(wish)
-            }
-        }
+        router.post("/cluster/restart-database", use: handler(withoutBody: administration.restartDatabase))
+        router.post("/cluster/trust-database", use: handler(withoutBody: administration.trustDatabase))
+        router.post("/cluster/pause", use: handler(needsBody: true, pause))
+        router.post("/cluster/recover", use: handler(administration.recover))
+        router.post("/cluster/verify", use: handler(administration.verify))
+        router.delete("/cluster/verify", use: handler(withoutBody: administration.stopVerification))
+        router.post("/cluster/import", use: handler(needsBody: true, administration.importData))
+        router.post("/cluster/restore-account", use: handler(needsBody: true, administration.makeRestoreAccount))
+        router.post("/cluster/switchover", use: handler(administration.switchover))
+        router.post("/certificate/renew", use: handler(administration.renewCertificate))
+        router.post("/backup", use: handler(withoutBody: administration.backUp))
+        router.get("/bridge/conflict", use: handler(withoutBody: administration.bridgeConflict))
+        router.post("/bridge/reload", use: handler(administration.reloadSite))
+        router.post("/bridge/retry", use: handler(administration.retryBridge))
+        addOrphans(to: router)
     }
 
-    /// `GET /cluster/import` and `/bridge/reload`, which only read.
+    /// Registers the routes that only report a job's progress, and so need no admin role.
     func addStatus(to router: RouterGroup<APIContext>) {
-        router.get("/bridge/reload") { request, _ in
-            try await change(request, as: Nothing.self) { _ throws(AdministrationError) in
-                try await administration.siteReload()
-            }
-        }
-        router.get("/cluster/import") { request, _ in
-            try await change(request, as: Nothing.self) { _ throws(AdministrationError) in
-                try await administration.importData(ImportRequest(.status))
-            }
-        }
+        router.get("/bridge/reload", use: handler(withoutBody: administration.siteReload))
+        router.get("/cluster/import", use: handler(withoutBody: importStatus))
     }
 
-    /// `/orphans`. The answers hold row data, so reading needs the admin role too.
-    func addOrphans(to router: RouterGroup<APIContext>) {
+    /// Registers `/orphans`. The responses contain row data, so even reading them needs the admin role.
+    private func addOrphans(to router: RouterGroup<APIContext>) {
         @Sendable func export(_ context: APIContext) throws -> String {
             let name = try context.parameters.require("name")
             return name.removingPercentEncoding ?? name
         }
-        router.get("/orphans") { request, _ in
-            try await change(request, as: Nothing.self) { _ throws(AdministrationError) in
-                try await administration.orphanExports()
-            }
-        }
+        router.get("/orphans", use: handler(withoutBody: administration.orphanExports))
         router.get("/orphans/{name}") { request, context in
-            let name = try export(context)
             guard let first = Int(request.uri.queryParameters["from"] ?? "0"), first >= 0 else {
                 throw Problem.badRequest("The parameter 'from' must be a whole number, 0 or more.")
             }
-            return try await change(request, as: Nothing.self) { _ throws(AdministrationError) in
-                try await administration.orphans(in: name, from: first)
+            return try await respond(to: request) { (_: EmptyBody) in
+                try await administration.orphans(in: export(context), from: first)
             }
         }
         router.post("/orphans/{name}/apply") { request, context in
-            let name = try export(context)
-            return try await change(request, as: OrphanRequest.self) { wish throws(AdministrationError) in
-                try await administration.applyOrphans(in: name, wish)
-            }
+            try await respond(to: request) { try await administration.applyOrphans(in: export(context), $0) }
         }
         router.post("/orphans/{name}/discard") { request, context in
-            let name = try export(context)
-            return try await change(request, as: OrphanRequest.self) { wish throws(AdministrationError) in
-                try await administration.discardOrphans(in: name, wish)
-            }
+            try await respond(to: request) { try await administration.discardOrphans(in: export(context), $0) }
         }
     }
 
-    /// `POST /bridge/retry`, `POST /bridge/reload` and `GET /bridge/conflict`
-    func addBridge(to router: RouterGroup<APIContext>) {
-        router.get("/bridge/conflict") { request, _ in
-            try await change(request, as: Nothing.self) { _ throws(AdministrationError) in
-                try await administration.bridgeConflict()
-            }
+    private func addMember(_ request: MemberAddition) async throws -> MembershipChange {
+        guard !request.id.isEmpty, !request.address.isEmpty else {
+            throw Problem.badRequest("The fields 'id' and 'address' must not be empty.")
         }
-        router.post("/bridge/reload") { request, _ in
-            try await change(request, as: SiteReloadRequest.self) { wish throws(AdministrationError) in
-                try await administration.reloadSite(wish)
-            }
-        }
-        router.post("/bridge/retry") { request, _ in
-            try await change(request, as: BridgeRetryRequest.self) { wish throws(AdministrationError) in
-                try await administration.retryBridge(wish)
-            }
-        }
+        return try await administration.addMember(request)
     }
 
-    private struct Nothing: Decodable {}
+    private func rebuild(id: String, _ request: RebuildRequest) async throws -> MemberStatus {
+        guard request.rateMB.map({ $0 > 0 && $0 < 1e6 }) ?? true else {
+            throw Problem.badRequest("The field 'rate_mb' must be a number above 0.")
+        }
+        return try await administration.rebuild(id: id, request)
+    }
 
-    /// A body that may be missing counts as `{}`.
-    private func change<Body: Decodable, Answer: Encodable>(
-        _ request: Request, needsBody: Bool = false, as type: Body.Type,
-        _ act: (Body) async throws(AdministrationError) -> Answer
+    private func pause(_ request: PauseRequest) async throws -> PauseResult {
+        guard (0...7 * 86_400).contains(request.seconds) else {
+            throw Problem.badRequest("The field 'seconds' must be from 0 to 604800.")
+        }
+        return try await administration.pause(request)
+    }
+
+    private func importStatus() async throws -> ImportStatus {
+        try await administration.importData(ImportRequest(.status))
+    }
+
+    // MARK: Decoding and forwarding
+
+    private struct EmptyBody: Decodable {}
+    private typealias RouteHandler = @Sendable (Request, APIContext) async throws -> Response
+
+    private func handler<Body: Decodable & Sendable>(
+        needsBody: Bool = false, _ operation: @escaping @Sendable (Body) async throws -> some Encodable & Sendable
+    ) -> RouteHandler {
+        { request, _ in try await respond(to: request, needsBody: needsBody, operation) }
+    }
+
+    private func handler(
+        withoutBody operation: @escaping @Sendable () async throws -> some Encodable & Sendable
+    ) -> RouteHandler {
+        handler { (_: EmptyBody) in try await operation() }
+    }
+
+    /// Runs `operation` with the decoded body, or forwards the request if it needs the leader. An empty body counts as `{}`.
+    private func respond<Body: Decodable>(
+        to request: Request, needsBody: Bool = false, _ operation: (Body) async throws -> some Encodable
     ) async throws -> Response {
         try await intake.receive(request, needsBody: needsBody) { body in
-            let wish = try decode(type, body)
-            do throws(AdministrationError) {
-                return APIResponse.json(try await act(wish))
-            } catch {
+            do {
+                return APIResponse.json(try await operation(decode(Body.self, body)))
+            } catch let error as AdministrationError {
                 guard case .notLeader(let target?) = error else { throw Problem(error) }
                 return try await forward(request, body: body, to: target)
             }

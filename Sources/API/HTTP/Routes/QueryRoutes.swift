@@ -7,7 +7,6 @@ import Synchronization
 struct QueryRoutes {
     let service: QueryService
     let intake: ChangeIntake
-    let timeout: Duration
 
     func add(to router: RouterGroup<APIContext>) {
         router.post("/query") { request, context in
@@ -20,23 +19,22 @@ struct QueryRoutes {
     private func answer(_ request: Request, _ context: APIContext, _ body: ByteBuffer) async throws -> Response {
         let query = try QueryRequest(try JSONValue(body: Array(buffer: body)))
         let format = QueryFormat(accept: request.headers[.accept])
-        let stopper = Stopper()
-        let channel = context.channel
-        let watch = ClientPresence.watch(channel) { stopper.stop() }
+        let watcher = QueryDisconnectHandler(watching: context.channel)
         do {
             switch try await service.answer(
                 query, format, integers: try BigIntegers(request) ?? .number,
-                wasForwarded: request.headers[.forwardedBy] != nil, onRunning: { stopper.running = $0 })
+                wasForwarded: request.headers[.forwardedBy] != nil, onRunning: watcher.attach)
             {
             case .here(let running):
-                return try await response(running) { watch.end(channel) }
+                return try await response(running) { watcher.remove() }
             case .forward(let leader):
-                let answer = try await intake.forwarder.forwardQuery(request, body: body, to: leader, timeout: timeout)
-                watch.end(channel)
+                let answer = try await intake.forwarder.forwardQuery(
+                    request, body: body, to: leader, timeout: service.settings.queryTimeout)
+                watcher.remove()
                 return answer
             }
         } catch {
-            watch.end(channel)
+            watcher.remove()
             throw error
         }
     }
@@ -75,42 +73,59 @@ struct QueryRoutes {
             if piece.bytes.readableBytes > 0 { try await writer.write(piece.bytes) }
             switch piece.end {
             case nil: piece = await query.next()
-            case .complete?: return
-            case .behind?: return
+            case .complete?, .behind?: return
             case .failed(let problem)?:
                 // A JSON response has no place for a late error, so abort the transfer rather than look complete.
                 guard query.format == .lines else { throw problem }
-                try await writer.write(ByteBuffer(bytes: try QueryRoutes.line(problem)))
-                return
+                let line = try JSONEncoder.sorted.encode(["error": problem]) + [UInt8(ascii: "\n")]
+                return try await writer.write(ByteBuffer(bytes: line))
             }
         }
-    }
-
-    private static func line(_ problem: Problem) throws -> [UInt8] {
-        let encoder = JSONEncoder()
-        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-        return Array(try encoder.encode(["error": problem])) + [UInt8(ascii: "\n")]
     }
 }
 
-/// Cancels a query when its client disconnects, even if that happens before the query starts.
-private final class Stopper: Sendable {
-    private let state = Mutex<(query: RunningQuery?, hasStopped: Bool)>((nil, false))
+/// Cancels a query when its client disconnects, even before the query starts or while no data is being sent.
+private final class QueryDisconnectHandler: ChannelInboundHandler, RemovableChannelHandler, Sendable {
+    typealias InboundIn = NIOAny
 
-    var running: RunningQuery? {
-        get { state.withLock { $0.query } }
-        set {
-            let hasStopped = state.withLock { state in
-                state.query = newValue
-                return state.hasStopped
-            }
-            if hasStopped { newValue?.stop() }
+    private let channel: any Channel
+    private let state = Mutex<(query: RunningQuery?, isDisconnected: Bool)>((nil, false))
+
+    /// Watches `channel` until ``remove()`` is called.
+    init(watching channel: any Channel) {
+        self.channel = channel
+        channel.eventLoop.execute { [self] in
+            guard channel.isActive else { return disconnected() }
+            // First in the pipeline, because the HTTP handlers may hold events back while a response is in flight.
+            do { try channel.pipeline.syncOperations.addHandler(self, position: .first) } catch { disconnected() }
         }
     }
 
-    func stop() {
+    func remove() {
+        channel.eventLoop.execute { [self] in channel.pipeline.syncOperations.removeHandler(self, promise: nil) }
+    }
+
+    func attach(_ query: RunningQuery) {
+        let isDisconnected = state.withLock { state in
+            state.query = query
+            return state.isDisconnected
+        }
+        if isDisconnected { query.stop() }
+    }
+
+    func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
+        if event as? ChannelEvent == .inputClosed { disconnected() }
+        context.fireUserInboundEventTriggered(event)
+    }
+
+    func channelInactive(context: ChannelHandlerContext) {
+        disconnected()
+        context.fireChannelInactive()
+    }
+
+    private func disconnected() {
         let query = state.withLock { state in
-            state.hasStopped = true
+            state.isDisconnected = true
             return state.query
         }
         query?.stop()

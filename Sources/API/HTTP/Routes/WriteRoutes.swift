@@ -50,19 +50,3 @@ struct WriteRoutes {
         replayed == true ? [.idempotentReplayed: "true"] : [:]
     }
 }
-
-/// How 64-bit integers are encoded in JSON. JavaScript and other clients read numbers as doubles and round beyond 2^53,
-/// so `?big_integers=string` requests strings.
-enum BigIntegers: String, CaseIterable, Sendable {
-    case number
-    case string
-
-    /// Reads the `big_integers` query parameter. Returns nil if it is absent.
-    init?(_ request: Request) throws(Problem) {
-        guard let text = request.uri.queryParameters["big_integers"] else { return nil }
-        guard let choice = BigIntegers(rawValue: String(text)) else {
-            throw .badRequest("big_integers must be number or string, not '\(text.prefix(40))'.")
-        }
-        self = choice
-    }
-}

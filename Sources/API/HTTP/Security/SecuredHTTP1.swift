@@ -23,12 +23,12 @@ struct SecuredHTTP1: ServerChildChannel {
 
 extension HTTPServerBuilder {
     /// - Parameter security: The listener's TLS certificate; nil for plain HTTP.
-    static func api(_ security: ServerCertificate?, idleTimeout: TimeAmount) -> HTTPServerBuilder {
+    static func api(_ security: ServerCertificate?) -> HTTPServerBuilder {
         HTTPServerBuilder { responder in
             let plain = HTTP1Channel(
                 responder: responder,
                 configuration: HTTP1Channel.Configuration(
-                    additionalChannelHandlers: [ContinueHandler()], idleTimeout: idleTimeout))
+                    additionalChannelHandlers: [ContinueHandler()], idleTimeout: .seconds(120)))
             guard let security else { return plain }
             return SecuredHTTP1(plain: plain, security: security)
         }

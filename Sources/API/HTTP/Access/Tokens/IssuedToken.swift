@@ -14,11 +14,10 @@ public struct IssuedToken: Sendable, CustomStringConvertible {
 
     /// Generates a token from the system's random number generator.
     public init() {
-        var generator = SystemRandomNumberGenerator()
-        id = String(generator.next() as UInt64, radix: 16).leftPadded(to: Self.idLength)
-        var letters = (0..<Self.secretLength).map { _ in Self.alphabet[Int.random(in: 0..<64, using: &generator)] }
+        id = Hexadecimal.randomID()
+        var letters = (0..<Self.secretLength).map { _ in Self.alphabet[Int.random(in: 0..<64)] }
         // 43 base64 characters hold 258 bits. The last two bits are padding and must be zero.
-        letters[Self.secretLength - 1] = Self.alphabet[Int.random(in: 0..<16, using: &generator) * 4]
+        letters[Self.secretLength - 1] = Self.alphabet[Int.random(in: 0..<16) * 4]
         secret = String(decoding: letters, as: UTF8.self)
     }
 
@@ -29,7 +28,7 @@ public struct IssuedToken: Sendable, CustomStringConvertible {
         else { return nil }
         let parts = text.dropFirst(Self.prefix.count).split(separator: "_", maxSplits: 1)
         guard parts.count == 2, parts[0].utf8.count == Self.idLength, parts[1].utf8.count == Self.secretLength,
-            parts[0].utf8.allSatisfy({ IssuedToken.isHex($0) }),
+            parts[0].utf8.allSatisfy("0123456789abcdef".utf8.contains),
             parts[1].utf8.allSatisfy({ Self.alphabet.contains($0) })
         else { return nil }
         id = String(parts[0])
@@ -43,13 +42,12 @@ public struct IssuedToken: Sendable, CustomStringConvertible {
 
     /// The SHA-256 of the full token, in hexadecimal.
     var digest: String { Hexadecimal.text(Digest.sha256(Array(text.utf8))) }
-
-    private static func isHex(_ byte: UInt8) -> Bool {
-        (UInt8(ascii: "0")...UInt8(ascii: "9")).contains(byte) || (UInt8(ascii: "a")...UInt8(ascii: "f")).contains(byte)
-    }
 }
 
 enum Hexadecimal {
+    /// 64 random bits as 16 hexadecimal digits.
+    static func randomID() -> String { String(UInt64.random(in: 0 ... .max), radix: 16).leftPadded(to: 16) }
+
     static func text(_ bytes: some Sequence<UInt8>) -> String {
         bytes.map { String($0, radix: 16).leftPadded(to: 2) }.joined()
     }

@@ -131,9 +131,8 @@ extension TokenBook {
 
     /// The JSON form of the tokens, as stored on disk and sent to other members.
     public func encoded() throws -> Data {
-        let encoder = JSONEncoder()
+        let encoder = JSONEncoder.sorted
         encoder.dateEncodingStrategy = .iso8601
-        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
         return try encoder.encode(Document(tokens: records))
     }
 

@@ -1,7 +1,7 @@
 import Foundation
 
 /// What the members store about an issued API token. It excludes the secret.
-public struct TokenRecord: Sendable, Hashable, Codable {
+public struct TokenRecord: Sendable, Hashable {
     /// The token's public ID (``IssuedToken/id``). Never reused.
     public var id: String
     /// The token's name in logs and for `wolfscale token revoke`.
@@ -16,21 +16,24 @@ public struct TokenRecord: Sendable, Hashable, Codable {
     /// The time of revocation; nil unless the token is revoked.
     public var revoked: Date?
 
-    public init(
-        id: String, name: String, role: APIRole, digest: String?, created: Date, expires: Date? = nil,
-        revoked: Date? = nil
-    ) {
-        self.id = id
-        self.name = name
-        self.role = role
-        self.digest = digest
-        self.created = created
-        self.expires = expires
-        self.revoked = revoked
+    public enum State: String, Sendable, Codable { case active, expired, revoked }
+
+    public func state(at now: Date) -> State {
+        if revoked != nil { return .revoked }
+        return expires.map { $0 <= now } ?? false ? .expired : .active
     }
 
-    // MARK: Coding
+    /// Whether the record may be deleted: the token has long expired, so it is harmless if a member that was offline
+    /// sends it again.
+    func isForgotten(at now: Date) -> Bool {
+        expires.map { $0.addingTimeInterval(TokenBook.rememberedSeconds) <= now } ?? false
+    }
 
+    /// Whether `name` is a valid token name: 1 to 64 letters, digits, hyphens, underscores or dots.
+    public static func isValid(name: String) -> Bool { name.isShortName(punctuation: "-_.") }
+}
+
+extension TokenRecord: Codable {
     private enum CodingKeys: String, CodingKey {
         case id, name, role, digest, created, expires, revoked
         /// Marks a `monitor` token. Earlier releases lack that role, so it is encoded as `read` plus this flag.
@@ -62,29 +65,16 @@ public struct TokenRecord: Sendable, Hashable, Codable {
         try values.encodeIfPresent(expires, forKey: .expires)
         try values.encodeIfPresent(revoked, forKey: .revoked)
     }
+}
 
-    public enum State: String, Sendable, Codable { case active, expired, revoked }
-
-    public func state(at now: Date) -> State {
-        if revoked != nil { return .revoked }
-        return expires.map { $0 <= now } ?? false ? .expired : .active
-    }
-
-    /// Whether the record may be deleted: the token has long expired, so it is harmless if a member that was offline
-    /// sends it again.
-    func isForgotten(at now: Date) -> Bool {
-        expires.map { $0.addingTimeInterval(TokenBook.rememberedSeconds) <= now } ?? false
-    }
-
-    /// Whether `name` is a valid token name: 1 to 64 letters, digits, hyphens, underscores or dots.
-    public static func isValid(name: String) -> Bool {
-        (1...64).contains(name.utf8.count)
-            && name.utf8.allSatisfy { byte in
-                switch byte {
-                case UInt8(ascii: "a")...UInt8(ascii: "z"), UInt8(ascii: "A")...UInt8(ascii: "Z"),
-                    UInt8(ascii: "0")...UInt8(ascii: "9"), UInt8(ascii: "-"), UInt8(ascii: "_"), UInt8(ascii: "."):
-                    true
-                default: false
+extension String {
+    /// Whether this is 1 to 64 ASCII letters, digits or characters of `punctuation`, and so safe to log.
+    func isShortName(punctuation: String) -> Bool {
+        (1...64).contains(utf8.count)
+            && unicodeScalars.allSatisfy { scalar in
+                switch scalar {
+                case "a"..."z", "A"..."Z", "0"..."9": true
+                default: punctuation.unicodeScalars.contains(scalar)
                 }
             }
     }
