@@ -5,7 +5,7 @@ extension ClusterStatus {
     /// work.
     public var summary: String {
         let working = members.count { $0.isHealthy }
-        return (bridge == true ? bridgeAnswer(working) : clusterAnswer(working))
+        return (bridge == true ? bridgeHealth(working) : clusterHealth(working))
             + " \(working) of \(members.count) members work."
     }
 
@@ -39,7 +39,7 @@ extension ClusterStatus {
     }
 
     /// Summarizes a bridge, which is healthy if the primary site is writable and the standby site replicates.
-    private func bridgeAnswer(_ working: Int) -> String {
+    private func bridgeHealth(_ working: Int) -> String {
         guard let leaderID, let primary = members.first(where: { $0.id == primaryID ?? leaderID }) else {
             return "No leader: nothing crosses the bridge."
         }
@@ -61,11 +61,11 @@ extension ClusterStatus {
         return "Degraded: the bridge \(spare > 0 ? "can" : "cannot") lose another site."
     }
 
-    private func clusterAnswer(_ working: Int) -> String {
+    private func clusterHealth(_ working: Int) -> String {
         guard leaderID != nil else {
             let isAlone = members.count > 2 && members.count { $0.state != .offline } == 1
             return isAlone
-                ? "No leader: this host reaches no other. If it is cut off, the others go on without it."
+                ? "No leader: this host reaches no other. If it is cut off, the others continue without it."
                 : "No leader: the cluster takes no writes."
         }
         let spare = spareHosts

@@ -41,14 +41,14 @@ public struct Certificate: Sendable, Hashable {
     public let publicKey: PublicKey
 
     public init(der: [UInt8]) throws(CertificateFailure) {
-        guard let x509 = Self.parse(der) else { throw CertificateFailure("this is no certificate") }
+        guard let x509 = Self.parse(der) else { throw CertificateFailure("this is not a certificate") }
         defer { X509_free(x509) }
         self.init(x509)
     }
 
     /// Copies the fields of an OpenSSL `X509`. The caller keeps ownership of `x509`.
     package init(_ x509: OpaquePointer) {
-        der = encode { i2d_X509(x509, $0) }
+        der = encodeDER { i2d_X509(x509, $0) }
         subject = DistinguishedName.text(X509_get_subject_name(x509))
         issuer = DistinguishedName.text(X509_get_issuer_name(x509))
         commonName = DistinguishedName.commonName(X509_get_subject_name(x509))
@@ -75,7 +75,7 @@ public struct Certificate: Sendable, Hashable {
 
     /// Parses all certificates in a PEM text, skipping other content.
     public static func all(inPEM text: String) throws(CertificateFailure) -> [Certificate] {
-        try TextBuffer.read(text) { bio throws(CertificateFailure) in
+        try MemoryBIO.read(text) { bio throws(CertificateFailure) in
             var all: [Certificate] = []
             while let x509 = PEM_read_bio_X509(bio, nil, wolfscale_no_password, nil) {
                 defer { X509_free(x509) }
@@ -91,7 +91,7 @@ public struct Certificate: Sendable, Hashable {
         }
     }
 
-    public var pem: String { TextBuffer.text { bio in use { PEM_write_bio_X509(bio, $0) } } }
+    public var pem: String { MemoryBIO.text { bio in use { PEM_write_bio_X509(bio, $0) } } }
 
     /// Whether `authority` is a CA that issued this certificate. Validity periods are not checked.
     public func isSigned(by authority: Certificate) -> Bool {
@@ -200,7 +200,7 @@ public enum AlternativeName: Sendable, Hashable {
 
 enum DistinguishedName {
     static func text(_ name: OpaquePointer?) -> String {
-        TextBuffer.text { wolfscale_print_name($0, name) }
+        MemoryBIO.text { wolfscale_print_name($0, name) }
     }
 
     static func commonName(_ name: OpaquePointer?) -> String? {
@@ -220,7 +220,7 @@ enum DistinguishedName {
 }
 
 /// DER-encodes an object with an OpenSSL `i2d_*` function, which returns the length when given no buffer.
-func encode(_ write: (UnsafeMutablePointer<UnsafeMutablePointer<UInt8>?>?) -> Int32) -> [UInt8] {
+func encodeDER(_ write: (UnsafeMutablePointer<UnsafeMutablePointer<UInt8>?>?) -> Int32) -> [UInt8] {
     let length = Int(write(nil))
     guard length > 0 else { return [] }
     return [UInt8](unsafeUninitializedCapacity: length) { space, count in
@@ -230,7 +230,7 @@ func encode(_ write: (UnsafeMutablePointer<UnsafeMutablePointer<UInt8>?>?) -> In
 }
 
 /// Passes text to and from OpenSSL through a memory BIO.
-enum TextBuffer {
+enum MemoryBIO {
     static func read<Result, Failure>(
         _ text: String, _ body: (OpaquePointer?) throws(Failure) -> Result
     ) throws(Failure) -> Result {

@@ -42,19 +42,19 @@ public struct CertificateDraft {
         let number = BN_bin2bn(serial, Int32(serial.count), nil)
         defer { BN_free(number) }
         let subject = X509_get_subject_name(x509)
-        var isGood =
+        var succeeded =
             X509_set_version(x509, 2) == 1 && BN_to_ASN1_INTEGER(number, X509_get_serialNumber(x509)) != nil
             && ASN1_TIME_set(X509_getm_notBefore(x509), time_t(notBefore.timeIntervalSince1970)) != nil
             && ASN1_TIME_set(X509_getm_notAfter(x509), time_t(notAfter.timeIntervalSince1970)) != nil
             && publicKey.use { X509_set_pubkey(x509, $0) } == 1
-        if let organization { isGood = isGood && DistinguishedName.add(organization, as: "O", to: subject) }
-        isGood =
-            isGood && DistinguishedName.add(commonName, as: "CN", to: subject)
+        if let organization { succeeded = succeeded && DistinguishedName.add(organization, as: "O", to: subject) }
+        succeeded =
+            succeeded && DistinguishedName.add(commonName, as: "CN", to: subject)
             && key.use { key in
                 guard let issuer else { return finish(x509, issuer: x509, key) }
                 return issuer.use { finish(x509, issuer: $0, key) }
             }
-        guard isGood else { throw CertificateFailure("the certificate cannot be made") }
+        guard succeeded else { throw CertificateFailure("the certificate cannot be made") }
         return Certificate(x509)
     }
 
@@ -82,5 +82,46 @@ public struct CertificateDraft {
                 (NID_subject_alt_name, AlternativeName.configuration(names)), (NID_subject_key_identifier, "hash"),
             ] + (isIssued ? [(NID_authority_key_identifier, "keyid")] : [])
         }
+    }
+}
+
+/// A PKCS #10 certificate signing request (CSR).
+public struct SigningRequest {
+    public let commonName: String?
+    public let names: [AlternativeName]
+    public let publicKey: PublicKey
+    public let isSignedWithItsKey: Bool
+
+    /// Creates a certificate signing request, signed with `key`, in PEM format.
+    public static func make(
+        commonName: String, names: [AlternativeName], key: PrivateKey
+    ) throws(CertificateFailure) -> String {
+        let request = X509_REQ_new()
+        defer { X509_REQ_free(request) }
+        let succeeded = key.use { key in
+            X509_REQ_set_version(request, 0) == 1
+                && DistinguishedName.add(commonName, as: "CN", to: X509_REQ_get_subject_name(request))
+                && X509_REQ_set_pubkey(request, key) == 1
+                && (names.isEmpty || wolfscale_request_names(request, AlternativeName.configuration(names)) == 1)
+                && X509_REQ_sign(request, key, EVP_sha256()) > 0
+        }
+        guard succeeded else { throw CertificateFailure("the signing request cannot be made") }
+        return MemoryBIO.text { PEM_write_bio_X509_REQ($0, request) }
+    }
+
+    public init(pem: String) throws(CertificateFailure) {
+        guard let request = MemoryBIO.read(pem, { PEM_read_bio_X509_REQ($0, nil, wolfscale_no_password, nil) }) else {
+            throw CertificateFailure("the signing request cannot be read")
+        }
+        defer {
+            X509_REQ_free(request)
+            ERR_clear_error()
+        }
+        let key = X509_REQ_get0_pubkey(request)
+        guard let key else { throw CertificateFailure("the signing request has no key") }
+        commonName = DistinguishedName.commonName(X509_REQ_get_subject_name(request))
+        names = AlternativeName.all(wolfscale_requested_names(request))
+        publicKey = PublicKey(key)
+        isSignedWithItsKey = X509_REQ_verify(request, key) == 1
     }
 }

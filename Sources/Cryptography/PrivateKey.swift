@@ -13,7 +13,7 @@ public struct PublicKey: Sendable, Hashable {
             (der, isP256) = ([], false)
             return
         }
-        der = encode { i2d_PUBKEY(key, $0) }
+        der = encodeDER { i2d_PUBKEY(key, $0) }
         var name = [CChar](repeating: 0, count: 32)
         isP256 =
             EVP_PKEY_get_base_id(key) == EVP_PKEY_EC && EVP_PKEY_get_group_name(key, &name, name.count, nil) == 1
@@ -57,11 +57,11 @@ public struct PrivateKey: Sendable {
     }
 
     private init(_ key: OpaquePointer) {
-        pem = TextBuffer.text { PEM_write_bio_PKCS8PrivateKey($0, key, nil, nil, 0, nil, nil) }
+        pem = MemoryBIO.text { PEM_write_bio_PKCS8PrivateKey($0, key, nil, nil, 0, nil, nil) }
         publicKey = PublicKey(key)
     }
 
-    private static func parse(_ pem: String) -> OpaquePointer? { TextBuffer.read(pem) { wolfscale_read_key($0) } }
+    private static func parse(_ pem: String) -> OpaquePointer? { MemoryBIO.read(pem) { wolfscale_read_key($0) } }
 
     /// Calls `body` with a temporary OpenSSL `EVP_PKEY` for this key.
     package func use<Result>(_ body: (OpaquePointer?) -> Result) -> Result {

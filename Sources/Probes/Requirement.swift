@@ -2,7 +2,7 @@ import MariaDBClient
 
 /// A MariaDB setting that the agent's guarantees depend on, with the server's actual value.
 public struct Requirement: Sendable, Hashable {
-    public enum Weight: String, Sendable, Hashable, Codable {
+    public enum Severity: String, Sendable, Hashable, Codable {
         /// The agent refuses to serve unless the setting is correct.
         case required
         /// The setting is recommended, but the agent works without it.
@@ -13,7 +13,7 @@ public struct Requirement: Sendable, Hashable {
     public var wanted: String
     /// The server's actual value; nil if it has no such variable.
     public var found: String?
-    public var weight: Weight
+    public var weight: Severity
     /// What goes wrong if the requirement is not met, in one sentence.
     public var reason: String
     /// The fix: a line for the `[mariadb]` section of an option file, or the version to install.
@@ -22,65 +22,65 @@ public struct Requirement: Sendable, Hashable {
 }
 
 /// The settings that MariaDB needs to act as a primary whose commits wait for the quorum.
-enum RequirementProfile {
-    struct Setting {
+enum RequiredServerSettings {
+    struct ExpectedVariable {
         let variable: String
         let wanted: String
         /// Other acceptable values of the variable, in upper case.
-        var alsoGood: Set<String> = []
-        var weight = Requirement.Weight.required
+        var alternatives: Set<String> = []
+        var weight = Requirement.Severity.required
         /// Whether the variable may be absent, because releases that lack it behave correctly.
         var isOptional = false
         let reason: String
     }
 
-    static let settings = binlog + [strictGTID] + heldCommits + durability
+    static let settings = binlog + [strictGTID] + semiSync + durability
 
     private static let binlog = [
-        Setting(variable: "log_bin", wanted: "ON", reason: "the cluster replicates the binlog"),
-        Setting(
+        ExpectedVariable(variable: "log_bin", wanted: "ON", reason: "the cluster replicates the binlog"),
+        ExpectedVariable(
             variable: "binlog_format", wanted: "ROW",
             reason: "statements with NOW(), UUID() or triggers can give other rows on other servers"),
-        Setting(
+        ExpectedVariable(
             variable: "log_slave_updates", wanted: "ON",
             reason: "otherwise this server cannot be compared with the log, and cannot take over"),
-        Setting(
+        ExpectedVariable(
             variable: "binlog_checksum", wanted: "CRC32", reason: "otherwise damaged events are not noticed"),
-        Setting(
-            variable: "binlog_row_image", wanted: "FULL", alsoGood: ["NOBLOB"], weight: .advised,
+        ExpectedVariable(
+            variable: "binlog_row_image", wanted: "FULL", alternatives: ["NOBLOB"], weight: .advised,
             reason: "otherwise rows that are lost in a failover cannot be exported completely"),
-        Setting(
+        ExpectedVariable(
             variable: "log_bin_trust_function_creators", wanted: "ON",
             reason: "otherwise a CREATE FUNCTION on another server stops replication here (error 1418)"),
-        Setting(
+        ExpectedVariable(
             variable: "slave_connections_needed_for_purge", wanted: "0", weight: .advised, isOptional: true,
             reason: "otherwise a server without replicas keeps its binlogs for ever"),
     ]
 
-    private static let strictGTID = Setting(
+    private static let strictGTID = ExpectedVariable(
         variable: "gtid_strict_mode", wanted: "ON",
         reason: "otherwise a transaction could be applied out of order")
 
-    private static let heldCommits = [
-        Setting(
+    private static let semiSync = [
+        ExpectedVariable(
             variable: "rpl_semi_sync_master_wait_point", wanted: "AFTER_SYNC",
             reason: "otherwise others see a row before a majority has it"),
-        Setting(
+        ExpectedVariable(
             variable: "rpl_semi_sync_master_timeout", wanted: "18446744073709551615",
             reason: "after a timeout, commits no longer wait for a majority"),
-        Setting(
+        ExpectedVariable(
             variable: "rpl_semi_sync_master_wait_no_slave", wanted: "ON",
             reason: "commits must wait even if the agent does not run"),
-        Setting(
+        ExpectedVariable(
             variable: "rpl_semi_sync_slave_enabled", wanted: "ON",
             reason: "otherwise the server does not take back its own transactions that it lost in a crash"),
     ]
 
     private static let durability = [
-        Setting(
+        ExpectedVariable(
             variable: "sync_binlog", wanted: "1",
             reason: "otherwise the binlog can lose confirmed transactions in a power failure"),
-        Setting(
+        ExpectedVariable(
             variable: "innodb_flush_log_at_trx_commit", wanted: "1",
             reason: "otherwise the tables can lose confirmed transactions in a power failure"),
     ]
@@ -91,10 +91,10 @@ public enum RequirementCheck {
     /// Reads and checks the server's settings. Blocks: call it on a ``SQLRunner``'s thread.
     /// - Returns: All requirements, met or not, in a fixed order.
     public static func run(_ session: SQLSession) throws(SQLError) -> [Requirement] {
-        let variables = try DatabaseProbe.variables(session, RequirementProfile.settings.map(\.variable))
+        let variables = try DatabaseProbe.variables(session, RequiredServerSettings.settings.map(\.variable))
         let version = try session.query("SELECT @@version").scalar ?? ""
         return [versionRequirement(version)]
-            + RequirementProfile.settings.map { setting in
+            + RequiredServerSettings.settings.map { setting in
                 let found = variables[setting.variable]
                 return Requirement(
                     variable: setting.variable, wanted: setting.wanted, found: found, weight: setting.weight,
@@ -102,14 +102,14 @@ public enum RequirementCheck {
             }
     }
 
-    private static func remedy(_ setting: RequirementProfile.Setting) -> String {
+    private static func remedy(_ setting: RequiredServerSettings.ExpectedVariable) -> String {
         // log_bin takes a file name; ON would name the files "ON".
         setting.variable == "log_bin" ? "log_bin = binlog" : "\(setting.variable) = \(setting.wanted)"
     }
 
-    private static func isMet(_ setting: RequirementProfile.Setting, _ found: String?) -> Bool {
+    private static func isMet(_ setting: RequiredServerSettings.ExpectedVariable, _ found: String?) -> Bool {
         guard let found = found?.uppercased() else { return setting.isOptional }
-        return found == setting.wanted || setting.alsoGood.contains(found)
+        return found == setting.wanted || setting.alternatives.contains(found)
     }
 
     private static func versionRequirement(_ text: String) -> Requirement {

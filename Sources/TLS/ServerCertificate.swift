@@ -3,7 +3,7 @@ import Synchronization
 
 /// The certificate of a listener for TLS 1.2 and later. It can be replaced at any time; open connections keep the old one.
 public final class ServerCertificate: Sendable {
-    public struct Loaded: Sendable {
+    public struct LoadedCertificate: Sendable {
         public let context: TLSContext
         /// The listener's certificate, then its issuers.
         public let chain: [Certificate]
@@ -19,25 +19,26 @@ public final class ServerCertificate: Sendable {
 
     /// The paths of the PEM files; nil for a certificate that exists only in memory.
     public let files: (certificate: String, privateKey: String)?
-    private let loaded: Mutex<Loaded>
+    private let loaded: Mutex<LoadedCertificate>
 
     /// Reads the certificate and key from PEM files, blocking the thread.
     public init(certificate: String, privateKey: String) throws(CertificateFailure) {
-        loaded = Mutex(try Loaded(TLSIdentity(certificateFile: certificate, keyFile: privateKey)))
+        loaded = Mutex(try LoadedCertificate(TLSIdentity(certificateFile: certificate, keyFile: privateKey)))
         files = (certificate, privateKey)
     }
 
     public init(certificatePEM: String, keyPEM: String) throws(CertificateFailure) {
-        loaded = Mutex(try Loaded(TLSIdentity(chain: Certificate.all(inPEM: certificatePEM), keyPEM: keyPEM)))
+        loaded = Mutex(
+            try LoadedCertificate(TLSIdentity(chain: Certificate.all(inPEM: certificatePEM), keyPEM: keyPEM)))
         files = nil
     }
 
-    public var current: Loaded { loaded.withLock { $0 } }
+    public var current: LoadedCertificate { loaded.withLock { $0 } }
 
     /// Reads the files again; blocks. If they cannot be used, the old certificate stays.
     public func reload() throws(CertificateFailure) {
         guard let files else { return }
-        let fresh = try Loaded(TLSIdentity(certificateFile: files.certificate, keyFile: files.privateKey))
+        let fresh = try LoadedCertificate(TLSIdentity(certificateFile: files.certificate, keyFile: files.privateKey))
         loaded.withLock { $0 = fresh }
     }
 }

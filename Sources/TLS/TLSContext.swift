@@ -34,21 +34,21 @@ public final class TLSContext: @unchecked Sendable {  // OpenSSL lets threads sh
         let level: Int32 = if case .anybody = trust { 0 } else { 1 }
         SSL_CTX_set_security_level(handle, level)
         guard wolfscale_configure_tls(handle, version == .v13 ? TLS1_3_VERSION : TLS1_2_VERSION) == 1,
-            SSL_CTX_set_cipher_list(handle, Self.ciphersOf12) == 1,
-            SSL_CTX_set_ciphersuites(handle, Self.ciphersOf13) == 1
+            SSL_CTX_set_cipher_list(handle, Self.tls12Ciphers) == 1,
+            SSL_CTX_set_ciphersuites(handle, Self.tls13Ciphers) == 1
         else { throw CertificateFailure("TLS cannot be set up") }
-        if let identity { try show(identity) }
+        if let identity { try present(identity) }
         try verifyPeers()
     }
 
     deinit { SSL_CTX_free(handle) }
 
     /// The TLS 1.2 ciphers, fastest first. Old drivers support only the last ones.
-    private static let ciphersOf12 =
+    private static let tls12Ciphers =
         "ECDHE+AES128+AESGCM:ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE+AES:kRSA+AESGCM:kRSA+AES:!AESCCM:!aNULL:!PSK"
-    private static let ciphersOf13 = "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
+    private static let tls13Ciphers = "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
 
-    private func show(_ identity: TLSIdentity) throws(CertificateFailure) {
+    private func present(_ identity: TLSIdentity) throws(CertificateFailure) {
         guard identity.certificate.use({ SSL_CTX_use_certificate(handle, $0) }) == 1,
             identity.issuers.allSatisfy({ $0.use { wolfscale_add_to_chain(handle, $0) } == 1 })
         else { throw CertificateFailure("the certificate cannot be used") }

@@ -16,7 +16,7 @@ public final class TLSHandler: ChannelDuplexHandler {
     /// The user inbound event that is fired when the TLS handshake has completed.
     public struct Established: Sendable {}
 
-    private enum State { case unconnected, shakingHands, established, closed }
+    private enum State { case unconnected, handshaking, established, closed }
 
     // Any call into the pipeline may re-enter this handler, so update the state before each one.
     private let session: TLSSession
@@ -51,13 +51,13 @@ public final class TLSHandler: ChannelDuplexHandler {
 
     private func begin(_ context: ChannelHandlerContext) {
         guard state == .unconnected else { return }
-        state = .shakingHands
+        state = .handshaking
         session.address = context.remoteAddress
-        shakeHands(context)
+        continueHandshake(context)
     }
 
-    private func shakeHands(_ context: ChannelHandlerContext) {
-        do { guard try session.shakeHands() else { return send(context) } } catch { return fail(error, context) }
+    private func continueHandshake(_ context: ChannelHandlerContext) {
+        do { guard try session.continueHandshake() else { return send(context) } } catch { return fail(error, context) }
         state = .established
         context.fireUserInboundEventTriggered(Established())
         flush(context: context)
@@ -75,7 +75,7 @@ public final class TLSHandler: ChannelDuplexHandler {
             session.incoming.writeImmutableBuffer(bytes)
         }
         switch state {
-        case .shakingHands: shakeHands(context)
+        case .handshaking: continueHandshake(context)
         case .established: decrypt(context)
         case .unconnected, .closed: break
         }
@@ -88,7 +88,7 @@ public final class TLSHandler: ChannelDuplexHandler {
         // OpenSSL has consumed all input. Release the buffer so that the channel can reuse it.
         session.incoming = ByteBuffer()
         replyBytesLeft -= session.outgoing.readableBytes
-        guard replyBytesLeft >= 0 else { return fail(.failed("the other side keeps asking for new keys"), context) }
+        guard replyBytesLeft >= 0 else { return fail(.failed("the peer keeps asking for new keys"), context) }
         if plain.readableBytes > 0 { context.fireChannelRead(wrapInboundOut(plain)) }
         switch mayContinue {
         // Reading may have made OpenSSL produce output, such as the reply to a key update.
@@ -137,7 +137,7 @@ public final class TLSHandler: ChannelDuplexHandler {
 
     public func close(context: ChannelHandlerContext, mode: CloseMode, promise: EventLoopPromise<Void>?) {
         if mode == .output { flush(context: context) }
-        if mode != .input, state == .established, !hasOutputEnded { session.sayGoodbye() }
+        if mode != .input, state == .established, !hasOutputEnded { session.sendCloseNotify() }
         if mode != .input { hasOutputEnded = true }
         if mode == .all { end(ChannelError.ioOnClosedChannel) }
         send(context)
@@ -146,13 +146,13 @@ public final class TLSHandler: ChannelDuplexHandler {
 
     public func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
         guard case ChannelEvent.inputClosed = event else { return context.fireUserInboundEventTriggered(event) }
-        if state == .shakingHands { fail(.closedInHandshake, context) } else { endInput(context) }
+        if state == .handshaking { fail(.closedInHandshake, context) } else { endInput(context) }
     }
 
     public func channelInactive(context: ChannelHandlerContext) {
-        let wasShakingHands = state == .shakingHands
-        end(wasShakingHands ? TLSError.closedInHandshake : ChannelError.ioOnClosedChannel)
-        if wasShakingHands { context.fireErrorCaught(TLSError.closedInHandshake) }
+        let wasHandshaking = state == .handshaking
+        end(wasHandshaking ? TLSError.closedInHandshake : ChannelError.ioOnClosedChannel)
+        if wasHandshaking { context.fireErrorCaught(TLSError.closedInHandshake) }
         context.fireChannelInactive()
     }
 

@@ -18,7 +18,7 @@ public enum TLSError: Error, CustomStringConvertible {
         case .closedInHandshake: "the other side closed the connection during the TLS handshake"
         case .untrusted(let certificate, let reason):
             "the certificate\(certificate.map { " \"\($0.subject)\" from \"\($0.issuer)\"" } ?? "") is not trusted: \(reason)"
-        case .rejected(let objection): objection
+        case .rejected(let verificationError): verificationError
         case .failed(let text): "TLS failed: \(text)"
         }
     }
@@ -26,7 +26,7 @@ public enum TLSError: Error, CustomStringConvertible {
 
 /// The OpenSSL state of one TLS connection, without a socket: it reads from ``incoming`` and writes to ``outgoing``.
 final class TLSSession {
-    enum Side {
+    enum HandshakeRole {
         case server
         /// - Parameter host: The server name for SNI and verification; nil when connecting to an IP address.
         case client(host: String?)
@@ -43,18 +43,18 @@ final class TLSSession {
     private let context: TLSContext
     private var host: String?
     /// Why the peer's certificate was rejected.
-    private var objection: TLSError?
+    private var verificationError: TLSError?
 
     /// The maximum plaintext size of a TLS record.
     static let recordBytesMax = 16 << 10
     /// The maximum overhead per TLS record with any enabled cipher.
     private static let recordOverheadBytes = 96
 
-    init(_ context: TLSContext, as side: Side) throws(TLSError) {
+    init(_ context: TLSContext, as side: HandshakeRole) throws(TLSError) {
         guard let ssl = SSL_new(context.handle) else { throw Self.lastError() }
         self.ssl = ssl
         self.context = context
-        guard let bio = BIO_new(Self.buffers) else { throw Self.lastError() }
+        guard let bio = BIO_new(Self.bufferBIO) else { throw Self.lastError() }
         let session = Unmanaged.passUnretained(self).toOpaque()
         BIO_set_data(bio, session)
         BIO_set_init(bio, 1)
@@ -73,7 +73,7 @@ final class TLSSession {
     deinit { SSL_free(ssl) }
 
     /// - Returns: True if the handshake is complete, false if it needs more input from the peer.
-    func shakeHands() throws(TLSError) -> Bool {
+    func continueHandshake() throws(TLSError) -> Bool {
         ERR_clear_error()
         let result = SSL_do_handshake(ssl)
         switch SSL_get_error(ssl, result) {
@@ -82,7 +82,7 @@ final class TLSSession {
         case SSL_ERROR_ZERO_RETURN: throw .closedInHandshake
         default:
             let error = Self.lastError()
-            throw objection ?? error
+            throw verificationError ?? error
         }
     }
 
@@ -120,7 +120,7 @@ final class TLSSession {
     }
 
     /// Queues the close_notify alert for the peer.
-    func sayGoodbye() {
+    func sendCloseNotify() {
         SSL_shutdown(ssl)
         ERR_clear_error()
     }
@@ -141,28 +141,28 @@ final class TLSSession {
     static func verify(_ check: OpaquePointer?) -> Bool {
         guard let ssl = X509_STORE_CTX_get_ex_data(check, SSL_get_ex_data_X509_STORE_CTX_idx()) else { return false }
         let session = session(SSL_get_ex_data(OpaquePointer(ssl), 0))
-        session.objection = session.objection(to: check)
+        session.verificationError = session.verificationError(to: check)
         // The verification error code determines which TLS alert the peer receives.
-        if case .rejected? = session.objection { X509_STORE_CTX_set_error(check, X509_V_ERR_CERT_REJECTED) }
-        return session.objection == nil
+        if case .rejected? = session.verificationError { X509_STORE_CTX_set_error(check, X509_V_ERR_CERT_REJECTED) }
+        return session.verificationError == nil
     }
 
-    private func objection(to check: OpaquePointer?) -> TLSError? {
+    private func verificationError(to check: OpaquePointer?) -> TLSError? {
         if case .judged(let judge) = context.trust {
             return judge((0..<8).compactMap { wolfscale_shown_certificate(check, $0).map(Certificate.init) })
                 .map(TLSError.rejected)
         }
-        let shown = X509_STORE_CTX_get0_cert(check)
+        let presented = X509_STORE_CTX_get0_cert(check)
         guard X509_verify_cert(check) == 1 else {
             let reason = X509_verify_cert_error_string(Int(X509_STORE_CTX_get_error(check)))
-            return .untrusted(shown.map(Certificate.init), reason: reason.map { String(cString: $0) } ?? "")
+            return .untrusted(presented.map(Certificate.init), reason: reason.map { String(cString: $0) } ?? "")
         }
         guard case .signedForHost = context.trust else { return nil }
         // The common name is matched only if the certificate has no subject alternative names.
-        let hasNames = X509_get_ext_by_NID(shown, NID_subject_alt_name, -1) >= 0
+        let hasNames = X509_get_ext_by_NID(presented, NID_subject_alt_name, -1) >= 0
         let flags = UInt32(hasNames ? X509_CHECK_FLAG_NEVER_CHECK_SUBJECT : 0)
-        if let host, X509_check_host(shown, host, 0, flags, nil) == 1 { return nil }
-        if let address = address?.ipAddress, X509_check_ip_asc(shown, address, 0) == 1 { return nil }
+        if let host, X509_check_host(presented, host, 0, flags, nil) == 1 { return nil }
+        if let address = address?.ipAddress, X509_check_ip_asc(presented, address, 0) == 1 { return nil }
         let names = [host, address?.ipAddress].compactMap { $0 }.joined(separator: " or ")
         return .rejected("the other side's certificate does not name \(names.isEmpty ? "its host" : names)")
     }
@@ -173,7 +173,7 @@ final class TLSSession {
         Unmanaged.fromOpaque(pointer).takeUnretainedValue()
     }
 
-    nonisolated(unsafe) private static let buffers: OpaquePointer? = {
+    nonisolated(unsafe) private static let bufferBIO: OpaquePointer? = {
         let method = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "ByteBuffer")
         BIO_meth_set_write(method) { bio, bytes, count in
             let bytes = UnsafeRawBufferPointer(start: bytes, count: Int(count))

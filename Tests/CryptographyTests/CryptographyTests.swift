@@ -44,11 +44,11 @@ import Testing
         for place in [0, 12, sealed.count - 1] {
             var changed = sealed
             changed[place] ^= 1
-            #expect(throws: SealingKey.Failure.self) { try key.open(changed, at: [1]) }
+            #expect(throws: SealingKey.DecryptionError.self) { try key.open(changed, at: [1]) }
         }
-        #expect(throws: SealingKey.Failure.self) { try key.open(sealed, at: [2]) }
-        #expect(throws: SealingKey.Failure.self) { try key.open(sealed.dropLast(), at: [1]) }
-        #expect(throws: SealingKey.Failure.self) { try SealingKey(Array(0..<32)).open(sealed, at: [1]) }
+        #expect(throws: SealingKey.DecryptionError.self) { try key.open(sealed, at: [2]) }
+        #expect(throws: SealingKey.DecryptionError.self) { try key.open(sealed.dropLast(), at: [1]) }
+        #expect(throws: SealingKey.DecryptionError.self) { try SealingKey(Array(0..<32)).open(sealed, at: [1]) }
     }
 
     private func authority(_ name: String) throws -> (Certificate, PrivateKey) {

@@ -10,7 +10,7 @@ import Testing
     private static let patience = Duration.seconds(180)
 
     /// What calls know of one another.
-    private final class Progress: Sendable {
+    private final class Phase: Sendable {
         let begun = Atomic(0)
         let isRefused = Atomic(false)
     }
@@ -19,14 +19,14 @@ import Testing
     func parallel() async throws {
         let pool = SQLPool(try await SharedServer.schema("pool_parallel"), size: 3, deadline: Self.patience)
         defer { pool.close() }
-        let progress = Progress()
+        let phase = Phase()
         let ids = try await withThrowingTaskGroup(of: UInt.self) { group in
             for _ in 0..<50 {
                 group.addTask {
                     try await pool.run { session throws(SQLError) in
                         // The first three are under way together.
-                        progress.begun.wrappingAdd(1, ordering: .relaxed)
-                        while progress.begun.load(ordering: .relaxed) < 3 { try session.query("DO SLEEP(0.01)") }
+                        phase.begun.wrappingAdd(1, ordering: .relaxed)
+                        while phase.begun.load(ordering: .relaxed) < 3 { try session.query("DO SLEEP(0.01)") }
                         return session.threadID
                     }
                 }
@@ -63,17 +63,17 @@ import Testing
         let pool = SQLPool(
             try await SharedServer.schema("pool_queue"), size: 1, queueMax: 2, deadline: Self.patience)
         defer { pool.close() }
-        let progress = Progress()
+        let phase = Phase()
         let kinds = await withTaskGroup(of: SQLError.Kind?.self) { group in
             for _ in 0..<8 {
                 group.addTask {
                     let kind = await error {
                         _ = try await pool.run { session throws(SQLError) in
                             // None ends before one was refused.
-                            while !progress.isRefused.load(ordering: .relaxed) { try session.query("DO SLEEP(0.01)") }
+                            while !phase.isRefused.load(ordering: .relaxed) { try session.query("DO SLEEP(0.01)") }
                         }
                     }?.kind
-                    if kind == .busy { progress.isRefused.store(true, ordering: .relaxed) }
+                    if kind == .busy { phase.isRefused.store(true, ordering: .relaxed) }
                     return kind
                 }
             }

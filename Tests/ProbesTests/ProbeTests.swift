@@ -14,7 +14,7 @@ import Testing
 
     @Test("A counter that ran backwards hides nothing else")
     func counters() {
-        let answer = ServerAnswer(["waiting": "18446744073709551615", "clients": "1", "uptime": ""])
+        let answer = ServerVariables(["waiting": "18446744073709551615", "clients": "1", "uptime": ""])
         #expect(answer.counter("waiting") == 0)
         #expect(answer.counter("clients") == 1)
         #expect(answer.counter("uptime") == UInt64(0))

@@ -140,7 +140,7 @@ private func anonymous(trusting trust: TLSContext.Trust) throws -> TLSContext {
         let (own, other) = (try Party(named: "DNS:db1.example,DNS:*.db.example"), try Party(named: "IP:192.0.2.7"))
         // Its common name is "api".
         let named = try Party(named: "IP:192.0.2.99")
-        let cases: [(server: Party, trust: TLSContext.Trust, host: String?, objection: String?)] = [
+        let cases: [(server: Party, trust: TLSContext.Trust, host: String?, verificationError: String?)] = [
             (own, .anybody, nil, nil),
             (own, .signed(by: own.authority), "elsewhere.example", nil),
             (own, .signed(by: other.authority), nil, "is not trusted"),
@@ -156,7 +156,7 @@ private func anonymous(trusting trust: TLSContext.Trust) throws -> TLSContext {
             (own, .judged { $0.count == 1 ? nil : "more than was given" }, nil, nil),
             (own, .judged { _ in "not this one" }, nil, "not this one"),
         ]
-        for (index, (server, trust, host, objection)) in cases.enumerated() {
+        for (index, (server, trust, host, verificationError)) in cases.enumerated() {
             let line = try Line(
                 client: anonymous(trusting: trust), server: server.context(trusting: .anybody), host: host)
             var isSent: Bool?
@@ -165,9 +165,11 @@ private func anonymous(trusting trust: TLSContext.Trust) throws -> TLSContext {
                 #expect(!bytes.contains(Array("password".utf8)))
                 return [bytes[...]]
             }
-            #expect(isSent == (objection == nil), "case \(index): \(line.client.errors)")
-            #expect(line.server.received == (objection == nil ? Array("password".utf8) : []), "case \(index)")
-            if let objection { #expect(line.client.errors.joined().contains(objection), "\(line.client.errors)") }
+            #expect(isSent == (verificationError == nil), "case \(index): \(line.client.errors)")
+            #expect(line.server.received == (verificationError == nil ? Array("password".utf8) : []), "case \(index)")
+            if let verificationError {
+                #expect(line.client.errors.joined().contains(verificationError), "\(line.client.errors)")
+            }
         }
     }
 

@@ -8,7 +8,7 @@ import TLS
 /// An HTTP client for an agent's API, used by CLI commands, standalone proxies and members that forward a request. It
 /// pools idle connections and never resends a request.
 public final class APICaller: Sendable {
-    public enum Place: Sendable, Hashable {
+    public enum Endpoint: Sendable, Hashable {
         /// A base URL: `http://host:port` or `https://host:port`.
         case url(String)
         /// The path of the local agent's Unix socket.
@@ -16,6 +16,8 @@ public final class APICaller: Sendable {
         /// A member's API, tunnelled through the peer link to the member with this node number.
         case member(UInt16)
     }
+
+    public typealias Place = Endpoint
 
     public enum Failure: Error, Sendable, Equatable, CustomStringConvertible {
         /// The connection could not be opened, so the request was not sent.
@@ -48,20 +50,21 @@ public final class APICaller: Sendable {
     }
 
     /// Installs the channel handlers on a new connection.
-    public typealias Setup = @Sendable (any Channel) -> EventLoopFuture<Void>
-    public typealias MemberDialler = @Sendable (UInt16, any EventLoop, @escaping Setup) -> EventLoopFuture<any Channel>
+    public typealias ChannelInitializer = @Sendable (any Channel) -> EventLoopFuture<Void>
+    public typealias MemberConnector =
+        @Sendable (UInt16, any EventLoop, @escaping ChannelInitializer) -> EventLoopFuture<any Channel>
 
     private let group: any EventLoopGroup
     private let trust: APITrust?
-    private let members: MemberDialler?
+    private let members: MemberConnector?
     private let connectTimeout: TimeAmount
-    private let idle = Mutex<[Place: [any Channel]]>([:])
+    private let idle = Mutex<[Endpoint: [any Channel]]>([:])
     /// The maximum number of idle connections kept per endpoint.
     private static let idleMax = 64
 
     public init(
         on group: any EventLoopGroup = MultiThreadedEventLoopGroup.singleton, trust: APITrust?,
-        members: MemberDialler? = nil, connectTimeout: Duration
+        members: MemberConnector? = nil, connectTimeout: Duration
     ) {
         self.group = group
         self.trust = trust
@@ -73,57 +76,57 @@ public final class APICaller: Sendable {
 
     /// Sends a request and buffers the whole response body, up to `bytesMax`.
     public func call(
-        _ request: Request, at place: Place, timeout: Duration, bytesMax: Int
+        _ request: Request, at endpoint: Endpoint, timeout: Duration, bytesMax: Int
     ) async throws(Failure) -> (head: HTTPResponseHead, body: ByteBuffer) {
-        let answer = try await begin(request, at: place, limit: .untilEnd(.now() + TimeAmount(timeout)))
-        do { return (answer.head, try await answer.body.collect(upTo: bytesMax)) } catch {
+        let response = try await begin(request, at: endpoint, limit: .untilEnd(.now() + TimeAmount(timeout)))
+        do { return (response.head, try await response.body.collect(upTo: bytesMax)) } catch {
             throw error as? Failure ?? .lost("\(error)")
         }
     }
 
     /// Sends a request and streams the response body with backpressure. Dropping the body closes the connection.
     func begin(
-        _ request: Request, at place: Place, limit: ExchangeHandler.TimeLimit
-    ) async throws(Failure) -> ExchangeHandler.Answer {
+        _ request: Request, at endpoint: Endpoint, limit: HTTPExchangeHandler.ResponseDeadline
+    ) async throws(Failure) -> HTTPExchangeHandler.StreamedResponse {
         var request = request
-        request.head.headers.add(name: "host", value: place.authority)
-        let channel = try await connection(to: place)
-        let exchange = ExchangeHandler.Exchange(request: request, limit: limit) { [weak self] in
-            if self?.keep(channel, for: place) != true { channel.close(promise: nil) }
+        request.head.headers.add(name: "host", value: endpoint.authority)
+        let channel = try await connection(to: endpoint)
+        let exchange = HTTPExchangeHandler.PendingRequest(request: request, limit: limit) { [weak self] in
+            if self?.returnToPool(channel, for: endpoint) != true { channel.close(promise: nil) }
         }
         do {
             return try await withTaskCancellationHandler {
-                try await ExchangeHandler.begin(exchange, on: channel).get()
+                try await HTTPExchangeHandler.begin(exchange, on: channel).get()
             } onCancel: {
                 channel.close(promise: nil)
             }
         } catch { throw error as? Failure ?? .unreachable("the connection was closed") }
     }
 
-    private func keep(_ channel: any Channel, for place: Place) -> Bool {
+    private func returnToPool(_ channel: any Channel, for endpoint: Endpoint) -> Bool {
         idle.withLock { idle in
-            idle[place]?.removeAll { !$0.isActive }
-            guard idle[place, default: []].count < Self.idleMax else { return false }
-            idle[place, default: []].append(channel)
+            idle[endpoint]?.removeAll { !$0.isActive }
+            guard idle[endpoint, default: []].count < Self.idleMax else { return false }
+            idle[endpoint, default: []].append(channel)
             return true
         }
     }
 
-    private func connection(to place: Place) async throws(Failure) -> any Channel {
-        while let channel = idle.withLock({ $0[place]?.popLast() }) { if channel.isActive { return channel } }
-        do { return try await connect(to: place).get() } catch { throw .unreachable("\(error)") }
+    private func connection(to endpoint: Endpoint) async throws(Failure) -> any Channel {
+        while let channel = idle.withLock({ $0[endpoint]?.popLast() }) { if channel.isActive { return channel } }
+        do { return try await connect(to: endpoint).get() } catch { throw .unreachable("\(error)") }
     }
 
-    private func connect(to place: Place) throws -> EventLoopFuture<any Channel> {
+    private func connect(to endpoint: Endpoint) throws -> EventLoopFuture<any Channel> {
         let bootstrap = ClientBootstrap(group: group).connectTimeout(connectTimeout)
-        switch place {
+        switch endpoint {
         case .socket(let path): return bootstrap.channelInitializer(Self.setup()).connect(unixDomainSocketPath: path)
         case .member(let number):
             guard let members else { throw Failure.unreachable("there is no link to that member") }
             return members(number, group.next(), Self.setup())
         case .url(let text):
             guard let url = URL(string: text), let host = url.host(percentEncoded: false) else {
-                throw Failure.unreachable("\(text) is no address")
+                throw Failure.unreachable("\(text) is not a valid URL")
             }
             let tls = url.scheme == "https" ? try (trust ?? APITrust(.system)).context : nil
             // An IP address is not passed as a server name: TLS checks the certificate against the socket's address.
@@ -133,19 +136,19 @@ public final class APICaller: Sendable {
         }
     }
 
-    private static func setup(_ tls: TLSContext? = nil, name: String? = nil) -> Setup {
+    private static func setup(_ tls: TLSContext? = nil, name: String? = nil) -> ChannelInitializer {
         { channel in
             channel.eventLoop.makeCompletedFuture {
                 let pipeline = channel.pipeline.syncOperations
                 if let tls { try pipeline.addHandler(TLSHandler(dialling: name, with: tls)) }
                 try pipeline.addHTTPClientHandlers()
-                try pipeline.addHandler(ExchangeHandler(awaitsTLS: tls != nil))
+                try pipeline.addHandler(HTTPExchangeHandler(awaitsTLS: tls != nil))
             }
         }
     }
 }
 
-extension APICaller.Place {
+extension APICaller.Endpoint {
     fileprivate var authority: String {
         guard case .url(let text) = self else { return "localhost" }
         return String(text.split(separator: "/").dropFirst().first ?? "")

@@ -11,7 +11,7 @@ extension JSONEncoder {
 
 /// How 64-bit integers are encoded in JSON. JavaScript and other clients read numbers as doubles and round beyond 2^53,
 /// so `?big_integers=string` requests strings.
-enum BigIntegers: String, CaseIterable, Sendable {
+enum BigIntegerEncoding: String, CaseIterable, Sendable {
     case number
     case string
 }

@@ -20,7 +20,7 @@ struct JSONParser {
     static func parse(_ bytes: [UInt8]) throws(JSONError) -> JSONValue {
         var parser = JSONParser(bytes: bytes)
         let value = try parser.value()
-        parser.skipBlanks()
+        parser.skipWhitespace()
         guard parser.offset == bytes.count else { throw parser.error("something follows the JSON value") }
         return value
     }
@@ -31,20 +31,20 @@ struct JSONParser {
 
     private var next: UInt8? { offset < bytes.count ? bytes[offset] : nil }
 
-    private mutating func skipBlanks() {
+    private mutating func skipWhitespace() {
         while let byte = next, byte == 0x20 || byte == 0x0A || byte == 0x0D || byte == 0x09 { offset += 1 }
     }
 
     /// Skips whitespace, then consumes `byte` if it comes next.
     private mutating func take(_ byte: Character) -> Bool {
-        skipBlanks()
+        skipWhitespace()
         guard next == byte.asciiValue else { return false }
         offset += 1
         return true
     }
 
     private mutating func value() throws(JSONError) -> JSONValue {
-        skipBlanks()
+        skipWhitespace()
         values += 1
         guard values <= JSONParser.valuesMax else { throw error("more than \(JSONParser.valuesMax) values") }
         guard let byte = next else { throw error("the JSON text ends too soon") }
@@ -76,10 +76,10 @@ struct JSONParser {
         var names: Set<String> = []
         if take("}") { return .object([]) }
         repeat {
-            skipBlanks()
+            skipWhitespace()
             guard next == UInt8(ascii: "\"") else { throw error("a member's name is expected") }
             let name = try string()
-            guard names.insert(name).inserted else { throw error("the name \"\(name)\" is there twice") }
+            guard names.insert(name).inserted else { throw error("the name \"\(name)\" appears twice") }
             guard take(":") else { throw error("':' is expected") }
             members.append(JSONMember(name: name, value: try value()))
         } while take(",")
@@ -131,7 +131,7 @@ struct JSONParser {
         var content: [UInt8] = []
         var runStart = offset
         while true {
-            guard let byte = next else { throw error("the string has no end") }
+            guard let byte = next else { throw error("unterminated string") }
             switch byte {
             case UInt8(ascii: "\""):
                 content.append(contentsOf: bytes[runStart..<offset])
@@ -153,7 +153,7 @@ struct JSONParser {
 
     /// Parses the escape sequence after a backslash in a string.
     private mutating func escaped() throws(JSONError) -> Unicode.Scalar {
-        guard let byte = next else { throw error("the string has no end") }
+        guard let byte = next else { throw error("unterminated string") }
         offset += 1
         switch byte {
         case UInt8(ascii: "\""): return "\""
@@ -165,7 +165,7 @@ struct JSONParser {
         case UInt8(ascii: "r"): return "\r"
         case UInt8(ascii: "t"): return "\t"
         case UInt8(ascii: "u"): return try unicodeEscape()
-        default: throw error("no such escape")
+        default: throw error("invalid escape sequence")
         }
     }
 

@@ -1,8 +1,6 @@
 import APIModel
 import ClusterCore
-import Foundation
 import MariaDBClient
-import NIOCore
 import Statements
 
 /// Routes a query to the local database or to the leader, and starts it if it runs locally.
@@ -13,33 +11,33 @@ public struct QueryService: Sendable {
     let cluster: any ClusterInformation
     let settings: HTTPDataConfiguration
 
-    enum Answer: Sendable {
+    enum QueryDispatch: Sendable {
         case here(RunningQuery)
         case forward(ForwardTarget)
     }
 
     /// - Parameter wasForwarded: Whether another member forwarded the query. If so, it is not forwarded again.
-    func answer(
-        _ request: QueryRequest, _ format: QueryFormat, integers: BigIntegers, wasForwarded: Bool,
+    func dispatch(
+        _ request: QueryRequest, _ format: QueryFormat, integers: BigIntegerEncoding, wasForwarded: Bool,
         onRunning: @Sendable (RunningQuery) -> Void
-    ) async throws(Problem) -> Answer {
-        let places = await cluster.readPlaces()
-        let consistency = request.consistency(usually: settings.readConsistency)
-        let offer = QueryPlace.Offer(
-            isReadableHere: places.here != nil, leadsHere: places.leads,
-            hasLeaderElsewhere: places.leader != nil && !wasForwarded, allowsStaleReads: settings.allowsStaleReads)
-        switch QueryPlace(request.statement.route, consistency, after: request.after, offer) {
-        case .leader: return try forward(places, wasForwarded)
-        case .nowhere: throw nobody(places, wasForwarded)
+    ) async throws(Problem) -> QueryDispatch {
+        let targets = await cluster.readPlaces()
+        let consistency = request.consistency(nodeDefault: settings.readConsistency)
+        let availability = QueryDestination.ReadAvailability(
+            isReadableHere: targets.here != nil, leadsHere: targets.leads,
+            hasLeaderElsewhere: targets.leader != nil && !wasForwarded, allowsStaleReads: settings.allowsStaleReads)
+        switch QueryDestination(request.statement.route, consistency, after: request.after, availability) {
+        case .leader: return try forward(targets, wasForwarded)
+        case .nowhere: throw unavailable(targets, wasForwarded)
         case .here(let waitingFor):
-            guard let pool = places.here else { throw nobody(places, wasForwarded) }
+            guard let pool = targets.here else { throw unavailable(targets, wasForwarded) }
             let query = try RunningQuery(
                 request, format, integers: request.bigIntegers ?? integers, waitingFor: waitingFor, settings: settings,
                 on: pool)
             onRunning(query)
             let first = await query.first()
-            if case .behind? = first.end { return try forward(places, wasForwarded) }
-            if places.leads, consistency.seesAllWrites, await !cluster.holdsLease() {
+            if case .replicaBehind? = first.end { return try forward(targets, wasForwarded) }
+            if targets.leads, consistency.seesAllWrites, await !cluster.holdsLease() {
                 query.stop()
                 throw .unavailable(
                     "This node is not certain that it is still the only leader. Nothing was read.", retryAfterSeconds: 1
@@ -49,16 +47,54 @@ public struct QueryService: Sendable {
         }
     }
 
-    private func forward(_ places: ReadPlaces, _ wasForwarded: Bool) throws(Problem) -> Answer {
-        guard let leader = places.leader, !wasForwarded else { throw nobody(places, wasForwarded) }
+    private func forward(_ targets: ReadPlaces, _ wasForwarded: Bool) throws(Problem) -> QueryDispatch {
+        guard let leader = targets.leader, !wasForwarded else { throw unavailable(targets, wasForwarded) }
         return .forward(leader)
     }
 
-    private func nobody(_ places: ReadPlaces, _ wasForwarded: Bool) -> Problem {
+    private func unavailable(_ targets: ReadPlaces, _ wasForwarded: Bool) -> Problem {
         let reason =
             wasForwarded
-            ? "The leader changed while the request was on its way."
-            : places.reason.isEmpty ? "This node's database does not have what was asked for yet." : places.reason
+            ? "The leader changed while the request was in flight."
+            : targets.reason.isEmpty ? "This node's database has not caught up yet." : targets.reason
         return .unavailable("\(reason) Nothing was read.", retryAfterSeconds: 1)
+    }
+}
+
+/// The decision where to run an HTTP query. It applies the proxy's routing rules to a request instead of a session.
+enum QueryDestination: Hashable {
+    /// Run on this node's database once it has reached `waitingFor`, or on the leader if it does not in time.
+    case here(waitingFor: GTIDPosition?)
+    case leader
+    case nowhere
+
+    struct ReadAvailability: Hashable {
+        var isReadableHere: Bool
+        var leadsHere: Bool
+        var hasLeaderElsewhere: Bool
+        /// `proxy.stale_reads`: whether replicas are read while there is no leader.
+        var allowsStaleReads: Bool
+    }
+
+    init(_ route: StatementRoute, _ consistency: ReadConsistency, after: GTIDPosition, _ availability: ReadAvailability)
+    {
+        // The leader's database has every acknowledged write, so a query need not wait there.
+        if availability.leadsHere, availability.isReadableHere {
+            self = .here(waitingFor: nil)
+            return
+        }
+        let mayStay: Bool =
+            switch route {
+            case .replica: true
+            case .anywhere: !availability.hasLeaderElsewhere
+            case .asBefore, .leader: false
+            }
+        if mayStay, !consistency.seesAllWrites, availability.isReadableHere,
+            availability.hasLeaderElsewhere || availability.allowsStaleReads
+        {
+            self = .here(waitingFor: consistency != .eventual && !after.isEmpty ? after : nil)
+        } else {
+            self = availability.hasLeaderElsewhere ? .leader : .nowhere
+        }
     }
 }

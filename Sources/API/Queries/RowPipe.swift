@@ -6,24 +6,24 @@ import NIOCore
 ///
 /// Unchecked: all state is guarded by `condition`.
 final class RowPipe: @unchecked Sendable {
-    enum End: Sendable {
+    enum QueryOutcome: Sendable {
         case complete
         case failed(Problem)
         /// The database did not reach the required GTID position in time, so the query was not run.
-        case behind
+        case replicaBehind
     }
 
-    struct Piece: Sendable {
+    struct Chunk: Sendable {
         var bytes: ByteBuffer
         /// How the query ended. Set only on the last chunk.
-        var end: End?
+        var end: QueryOutcome?
     }
 
     private let condition = NSCondition()
     private let bytesMax: Int
-    private var pieces: [ByteBuffer] = []
+    private var chunks: [ByteBuffer] = []
     private var bytesUnread = 0
-    private var end: End?
+    private var end: QueryOutcome?
     private var reader: CheckedContinuation<Void, Never>?
     private var isAbandoned = false
     /// MariaDB's ID of the connection on which the query runs, for KILL QUERY.
@@ -42,30 +42,30 @@ final class RowPipe: @unchecked Sendable {
         }
     }
 
-    enum Taken { case yes, abandoned, late }
+    enum EnqueueResult { case accepted, abandoned, timedOut }
 
     /// Appends a chunk, blocking until the buffer has room or `deadline` passes.
-    func write(_ bytes: ByteBuffer, until deadline: Date) -> Taken {
+    func write(_ bytes: ByteBuffer, until deadline: Date) -> EnqueueResult {
         condition.lock()
         while bytesUnread >= bytesMax, !isAbandoned {
             if !condition.wait(until: deadline) { break }
         }
         guard !isAbandoned, bytesUnread < bytesMax else {
             defer { condition.unlock() }
-            return isAbandoned ? .abandoned : .late
+            return isAbandoned ? .abandoned : .timedOut
         }
-        pieces.append(bytes)
+        chunks.append(bytes)
         bytesUnread += bytes.readableBytes
         wakeAndUnlock()
-        return .yes
+        return .accepted
     }
 
     /// Appends the final bytes without blocking, and records how the query ended.
     /// - Returns: Whether the query was cancelled, in which case its connection must not be reused.
     @discardableResult
-    func finish(_ bytes: ByteBuffer, _ end: End) -> Bool {
+    func finish(_ bytes: ByteBuffer, _ end: QueryOutcome) -> Bool {
         condition.lock()
-        if bytes.readableBytes > 0 { pieces.append(bytes) }
+        if bytes.readableBytes > 0 { chunks.append(bytes) }
         if self.end == nil { self.end = end }
         connection = nil
         let wasAbandoned = isAbandoned
@@ -83,12 +83,12 @@ final class RowPipe: @unchecked Sendable {
     // MARK: Consuming, in the HTTP task
 
     /// Waits for the next chunk of the response. Only one task may read.
-    func next() async -> Piece {
+    func next() async -> Chunk {
         while true {
-            if let piece = take() { return piece }
+            if let chunk = take() { return chunk }
             await withCheckedContinuation { continuation in
                 condition.lock()
-                if isAbandoned || end != nil || !pieces.isEmpty {
+                if isAbandoned || end != nil || !chunks.isEmpty {
                     condition.unlock()
                     continuation.resume()
                 } else {
@@ -99,30 +99,30 @@ final class RowPipe: @unchecked Sendable {
         }
     }
 
-    private func take() -> Piece? {
+    private func take() -> Chunk? {
         condition.withLock {
-            if isAbandoned { return Piece(bytes: ByteBuffer(), end: end ?? .failed(RowPipe.gone)) }
-            guard !pieces.isEmpty else { return end.map { Piece(bytes: ByteBuffer(), end: $0) } }
-            let bytes = pieces.removeFirst()
+            if isAbandoned { return Chunk(bytes: ByteBuffer(), end: end ?? .failed(RowPipe.clientDisconnected)) }
+            guard !chunks.isEmpty else { return end.map { Chunk(bytes: ByteBuffer(), end: $0) } }
+            let bytes = chunks.removeFirst()
             bytesUnread -= bytes.readableBytes
             condition.signal()
-            return Piece(bytes: bytes, end: pieces.isEmpty ? end : nil)
+            return Chunk(bytes: bytes, end: chunks.isEmpty ? end : nil)
         }
     }
 
     /// Cancels the response and drops buffered chunks. The reader receives `reason`.
     /// - Returns: The ID of the connection whose query must be killed; nil if the query is not running.
-    func abandon(_ reason: Problem = RowPipe.gone) -> UInt? {
+    func abandon(_ reason: Problem = RowPipe.clientDisconnected) -> UInt? {
         condition.lock()
         let running = end == nil && !isAbandoned ? connection : nil
         isAbandoned = true
         end = end ?? .failed(reason)
-        pieces = []
+        chunks = []
         bytesUnread = 0
         condition.signal()
         wakeAndUnlock()
         return running
     }
 
-    static let gone = Problem(.other, status: 499, "The client has gone.")
+    static let clientDisconnected = Problem(.other, status: 499, "The client has gone.")
 }

@@ -1,5 +1,43 @@
+import Cryptography
 import Foundation
+import HTTPTypes
+import Logging
 import MariaDBClient
+
+/// A request's `Idempotency-Key`, with a fingerprint that detects reuse of the key for a different request.
+struct IdempotentRequest: Sendable, Hashable {
+    static let keyBytesMax = 255
+
+    let key: String
+    /// SHA-256 of the path and the body, whatever the order and spacing of its JSON.
+    let fingerprint: [UInt8]
+
+    /// Returns nil if the request has no `Idempotency-Key` header.
+    /// - Parameter path: The request's path, without the query string.
+    init?(_ headers: HTTPFields, path: String, body: JSONValue) throws(Problem) {
+        guard let text = headers[.idempotencyKey] else { return nil }
+        key = try IdempotentRequest.key(text)
+        fingerprint = Digest.sha256(Array("POST \(path)\n\(body.canonical.text)".utf8))
+    }
+
+    /// Validates an `Idempotency-Key` value, which may be bare or quoted as an HTTP structured field.
+    static func key(_ text: String) throws(Problem) -> String {
+        var key = text[...]
+        if key.count >= 2, key.first == "\"", key.last == "\"" { key = key.dropFirst().dropLast() }
+        guard (1...keyBytesMax).contains(key.utf8.count), key.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7F }) else {
+            throw .badRequest(
+                "The header Idempotency-Key must have 1 to \(keyBytesMax) printable ASCII characters without spaces, as a UUID "
+                    + "has, and be there once.")
+        }
+        return String(key)
+    }
+}
+
+extension HTTPField.Name {
+    static let idempotencyKey = HTTPField.Name("Idempotency-Key")!
+    /// Marks a response that replays the result of an earlier request with the same idempotency key.
+    static let idempotentReplayed = HTTPField.Name("Idempotent-Replayed")!
+}
 
 /// The replicated table of idempotency keys. A key is inserted in the same transaction as its write, so exactly the
 /// nodes that have the write have the key.
@@ -10,7 +48,7 @@ public enum IdempotencyStore {
     /// - Throws: If `account` is not of the form `user@host`.
     public static func creation(account: String) throws(SQLError) -> [String] {
         guard let at = account.lastIndex(of: "@") else {
-            throw SQLError(kind: .client, message: "'\(account)' is no account")
+            throw SQLError(kind: .client, message: "'\(account)' is not of the form user@host")
         }
         let user = try quoted(account[..<at])
         let host = try quoted(account[account.index(after: at)...])
@@ -33,7 +71,7 @@ public enum IdempotencyStore {
         return "'" + text.split(separator: "'", omittingEmptySubsequences: false).joined(separator: "''") + "'"
     }
 
-    struct Known: Sendable {
+    struct StoredResponse: Sendable {
         var fingerprint: [UInt8]
         /// The stored results; nil while the outcome is unknown, which happens only for DDL, as it is not
         /// transactional.
@@ -44,21 +82,21 @@ public enum IdempotencyStore {
         error.kind == .server && [1044, 1049, 1142, 1146].contains(error.errno)
     }
 
-    static func find(_ request: IdempotentRequest, _ session: SQLSession) throws(SQLError) -> Known? {
+    static func find(_ request: IdempotentRequest, _ session: SQLSession) throws(SQLError) -> StoredResponse? {
         let rows = try session.execute(
             "SELECT HEX(fingerprint), answer FROM \(table) WHERE idempotency_key = ?", [.bytes(Array(request.key.utf8))]
         ).rows
         guard let row = rows.first else { return nil }
-        var known = Known(fingerprint: Hexadecimal.bytes(row[0] ?? "") ?? [])
+        var stored = StoredResponse(fingerprint: Hexadecimal.bytes(row[0] ?? "") ?? [])
         if let answer = row[1] {
             do {
-                known.results = try JSONDecoder().decode([OperationResult].self, from: Data(answer.utf8))
+                stored.results = try JSONDecoder().decode([OperationResult].self, from: Data(answer.utf8))
             } catch {
                 throw SQLError(
                     kind: .client, message: "the answer kept for this idempotency key can't be read: \(error)")
             }
         }
-        return known
+        return stored
     }
 
     /// Inserts the idempotency key. Fails with error 1062 if it exists, and at once with 1205 if another transaction is
@@ -71,7 +109,7 @@ public enum IdempotencyStore {
             """, [.bytes(Array(request.key.utf8)), .bytes(request.fingerprint)])
     }
 
-    static func keep(
+    static func save(
         _ results: [OperationResult], of request: IdempotentRequest, _ session: SQLSession
     ) throws(SQLError) {
         let text: String
@@ -85,7 +123,7 @@ public enum IdempotencyStore {
             [.string(text), .bytes(Array(request.key.utf8))])
     }
 
-    static func forget(_ request: IdempotentRequest, _ session: SQLSession) throws(SQLError) {
+    static func release(_ request: IdempotentRequest, _ session: SQLSession) throws(SQLError) {
         try session.execute(
             "DELETE FROM \(table) WHERE idempotency_key = ? AND answer IS NULL", [.bytes(Array(request.key.utf8))])
     }
@@ -103,13 +141,58 @@ public enum IdempotencyStore {
     // MARK: Error responses
 
     static let inUse = Problem(
-        .keyInUse, status: 409, "A request with this Idempotency-Key is still under way. Repeat it later.",
+        .keyInUse, status: 409, "A request with this Idempotency-Key is still in progress. Repeat it later.",
         retryAfterSeconds: 1)
     static let reused = Problem(
         .keyReused, status: 422,
-        "This Idempotency-Key belongs to another request: other body, or other path. Nothing was executed.")
+        "This Idempotency-Key belongs to another request: the body or path differs. Nothing was executed.")
     static let unfinished = Problem(
         .unknownOutcome, status: 409,
         "A request with this Idempotency-Key changed the schema, or was about to, when its leader was lost: whether it was "
             + "executed is not known. Look at the schema, and send what is missing with a new key.")
+}
+
+/// Deletes expired idempotency keys in small transactions while this node is the leader.
+struct IdempotencyCleaner: Sendable {
+    static let interval = Duration.seconds(60)
+    static let rowsMax = 1_000
+    /// The pause between two delete batches, so that other writes are not starved.
+    static let pause = Duration.milliseconds(50)
+
+    let cluster: any ClusterInformation
+    let hours: Int
+    let logger: Logger
+
+    /// Deletes expired keys periodically for as long as `body` runs.
+    func run(_ body: @escaping @Sendable () async throws -> Void) async throws {
+        try await withThrowingTaskGroup(of: Void.self) { group in
+            group.addTask {
+                while true {
+                    try await Task.sleep(for: Self.interval)
+                    await clean()
+                }
+            }
+            defer { group.cancelAll() }
+            try await body()
+        }
+    }
+
+    /// Deletes expired keys in batches, until none are left or a statement fails.
+    func clean() async {
+        do {
+            while case .local(let pool) = await cluster.writeRoute() {
+                let count = try await pool.run { session throws(SQLError) in
+                    try IdempotencyStore.clean(olderThan: hours, rowsMax: IdempotencyCleaner.rowsMax, session)
+                }
+                guard count >= IdempotencyCleaner.rowsMax else { return }
+                try await Task.sleep(for: IdempotencyCleaner.pause)
+            }
+        } catch let error as SQLError {
+            // The table does not exist until a client first uses an idempotency key.
+            if IdempotencyStore.isMissing(error) { return }
+            logger.warning("old idempotency keys could not be deleted", metadata: ["error": "\(error)"])
+        } catch {
+            // The task was cancelled during the pause between two batches.
+        }
+    }
 }

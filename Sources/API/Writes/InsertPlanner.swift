@@ -1,9 +1,9 @@
-import ClusterCore
 import MariaDBClient
+import Synchronization
 
 /// Builds an INSERT statement, generating a Snowflake ID for a primary key that would otherwise have no value.
 struct InsertPlanner: Sendable {
-    struct Planned: Sendable {
+    struct InsertPlan: Sendable {
         var statement: WriteStatement
         var id: RowID?
         /// Whether the plan is based on cached table metadata, which may be stale.
@@ -18,7 +18,7 @@ struct InsertPlanner: Sendable {
 
     func plan(
         _ insert: WriteRequest.Insert, on pool: SQLPool, by deadline: ContinuousClock.Instant
-    ) async throws(Problem) -> Planned {
+    ) async throws(Problem) -> InsertPlan {
         let cached = metadata[insert.table]
         let table: TableMetadata
         if let cached { table = cached } else { table = try await load(insert.table, from: pool, by: deadline) }
@@ -31,16 +31,16 @@ struct InsertPlanner: Sendable {
                 id = RowID(given)
             } else if table.wantsSnowflake {
                 let made = try await nextID()
-                let value = ColumnValue(column: try Identifier(key, field: "values"), value: .uint64(made))
+                let value = ColumnValue(column: try SQLIdentifier(key, field: "values"), value: .uint64(made))
                 if let position { insert.values[position] = value } else { insert.values.append(value) }
                 id = .number(made)
             }
         }
-        return Planned(statement: WriteStatement(insert), id: id, usedCache: cached != nil)
+        return InsertPlan(statement: WriteStatement(insert), id: id, usedCache: cached != nil)
     }
 
     private func load(
-        _ table: TableName, from pool: SQLPool, by deadline: ContinuousClock.Instant
+        _ table: QualifiedTable, from pool: SQLPool, by deadline: ContinuousClock.Instant
     ) async throws(Problem) -> TableMetadata {
         let loaded: TableMetadata
         do {
@@ -54,7 +54,7 @@ struct InsertPlanner: Sendable {
             }
             throw Problem(error)
         }
-        metadata.remember(loaded, of: table)
+        metadata.store(loaded, of: table)
         return loaded
     }
 
@@ -78,4 +78,69 @@ extension RowID {
         case .decimal(let text), .string(let text): self = .text(text)
         }
     }
+}
+
+/// The facts about a table's primary key that planning an insert needs.
+struct TableMetadata: Sendable, Hashable {
+    /// The primary key when it is a single column.
+    var key: String?
+    /// Whether the primary key is a BIGINT that the server does not fill in. An insert that omits it gets a Snowflake
+    /// ID.
+    var wantsSnowflake: Bool
+
+    /// Reads the metadata from `information_schema`. A table that does not exist is reported as having no key.
+    init(_ table: QualifiedTable, _ session: SQLSession) throws(SQLError) {
+        let schema: SQLValue = table.schema.map { .string($0.name) } ?? .null
+        let columns = try session.execute(
+            """
+            SELECT COLUMN_NAME, DATA_TYPE, EXTRA, COLUMN_DEFAULT, IS_GENERATED FROM information_schema.COLUMNS \
+            WHERE TABLE_SCHEMA = COALESCE(?, DATABASE()) AND TABLE_NAME = ? AND COLUMN_KEY = 'PRI'
+            """, [schema, .string(table.table.name)]
+        ).rows
+        guard columns.count == 1, let column = columns.first else {
+            key = nil
+            wantsSnowflake = false
+            return
+        }
+        key = column[0]
+        wantsSnowflake =
+            column[1]?.lowercased() == "bigint" && column[2]?.lowercased().contains("auto_increment") != true
+            && column[3] == nil && column[4]?.uppercased() != "ALWAYS"
+    }
+}
+
+/// Caches table metadata briefly. A schema change that bypasses the API is noticed when the entry expires, or when a
+/// statement fails because of it.
+final class TableMetadataCache: Sendable {
+    private struct CacheEntry {
+        var metadata: TableMetadata
+        var expires: ContinuousClock.Instant
+    }
+
+    private let entries = Mutex<[QualifiedTable: CacheEntry]>([:])
+    private let lifetime: Duration
+    private let entriesMax: Int
+
+    init(lifetime: Duration = .seconds(10), entriesMax: Int = 4096) {
+        self.lifetime = lifetime
+        self.entriesMax = entriesMax
+    }
+
+    subscript(table: QualifiedTable) -> TableMetadata? {
+        entries.withLock { entries in
+            guard let entry = entries[table], entry.expires > .now else { return nil }
+            return entry.metadata
+        }
+    }
+
+    func store(_ metadata: TableMetadata, of table: QualifiedTable) {
+        entries.withLock { entries in
+            if entries.count >= entriesMax { entries.removeAll() }
+            entries[table] = CacheEntry(metadata: metadata, expires: .now + lifetime)
+        }
+    }
+
+    func invalidate(_ table: QualifiedTable) { entries.withLock { $0[table] = nil } }
+
+    func invalidateAll() { entries.withLock { $0.removeAll() } }
 }

@@ -1,4 +1,3 @@
-import ClusterCore
 import MariaDBClient
 import Synchronization
 
@@ -6,46 +5,46 @@ import Synchronization
 extension WriteExecutor {
     func execute(
         _ ddl: DDLStatement, _ key: IdempotentRequest?, on pool: SQLPool, by deadline: ContinuousClock.Instant
-    ) async throws(Problem) -> WriteAnswer {
+    ) async throws(Problem) -> WriteResponse {
         guard let key else { return try await run(ddl, on: pool, by: deadline) }
         let answer = try await respond { () throws(Problem) in
-            guard let held = underWay.begin(key.key) else { throw IdempotencyStore.inUse }
-            return try await run(ddl, key, held, on: pool, by: deadline)
+            guard let reservation = keysInFlight.begin(key.key) else { throw IdempotencyStore.inUse }
+            return try await run(ddl, key, reservation, on: pool, by: deadline)
         }
-        return WriteAnswer(answer)
+        return WriteResponse(answer)
     }
 
     private func run(
         _ ddl: DDLStatement, on pool: SQLPool, by deadline: ContinuousClock.Instant
-    ) async throws(Problem) -> WriteAnswer {
-        let outcome: WriteOutcome
+    ) async throws(Problem) -> WriteResponse {
+        let outcome: AutocommitResult
         do {
             outcome = try await pool.run(deadline: max(.zero, deadline - .now)) { session throws(SQLError) in
-                try WriteOutcome(session.query(ddl.sql), session, isDDL: true)
+                try AutocommitResult(session.query(ddl.sql), session, isDDL: true)
             }
         } catch {
             throw error.isOutcomeUnknown ? .unknownOutcome(error.description, isKeyed: false) : Problem(error)
         }
-        return await answer(outcome)
+        return await response(outcome)
     }
 
     /// Uses one session for both the idempotency key and the DDL, so that an exhausted pool leaves no key behind.
     private func run(
-        _ ddl: DDLStatement, _ key: IdempotentRequest, _ held: KeyUnderWay, on pool: SQLPool,
+        _ ddl: DDLStatement, _ key: IdempotentRequest, _ reservation: IdempotencyKeyReservation, on pool: SQLPool,
         by deadline: ContinuousClock.Instant
-    ) async throws(Problem) -> TransactionRun.End {
-        let gate = CommitGate()
+    ) async throws(Problem) -> TransactionExecution.Outcome {
+        let latch = CommitTimeoutLatch()
         do {
             return try await pool.run(deadline: max(.zero, deadline - .now)) { session throws(SQLError) in
                 // The SQL thread releases the key, because it may keep working after the caller has timed out.
-                defer { held.end() }
-                return try WriteExecutor.execute(ddl, key, gate, session)
+                defer { reservation.end() }
+                return try WriteExecutor.execute(ddl, key, latch, session)
             }
         } catch {
             // With these errors the closure never ran, so the key must be released here.
-            if [.busy, .closed, .connect].contains(error.kind) { held.end() }
+            if [.busy, .closed, .connect].contains(error.kind) { reservation.end() }
             guard error.isOutcomeUnknown else { throw Problem(error) }
-            if gate.abandon() {
+            if latch.abandon() {
                 throw .unavailable("\(error.description). Nothing was executed.", retryAfterSeconds: 1)
             }
             throw .unknownOutcome(error.description, isKeyed: true)
@@ -54,27 +53,27 @@ extension WriteExecutor {
 
     /// Stores the idempotency key, executes the DDL statement, and then stores its result under the key.
     private static func execute(
-        _ ddl: DDLStatement, _ key: IdempotentRequest, _ gate: CommitGate, _ session: SQLSession
-    ) throws(SQLError) -> TransactionRun.End {
-        if let end = try intend(key, session) { return end }
-        guard gate.enter() else {
+        _ ddl: DDLStatement, _ key: IdempotentRequest, _ latch: CommitTimeoutLatch, _ session: SQLSession
+    ) throws(SQLError) -> TransactionExecution.Outcome {
+        if let end = try claimKey(key, session) { return end }
+        guard latch.beginCommit() else {
             // The client has already been told that nothing was executed, so its idempotency key is freed.
-            try IdempotencyStore.forget(key, session)
+            try IdempotencyStore.release(key, session)
             return .refused(.unavailable("The client is gone. Nothing was executed.", retryAfterSeconds: 1))
         }
         let answer: SQLResult
         do throws(SQLError) { answer = try session.query(ddl.sql) } catch {
             guard error.kind == .server else { throw error }
             // DDL that the server rejected was not executed, so free the key. A server that became read-only keeps it.
-            do throws(SQLError) { try IdempotencyStore.forget(key, session) } catch {
+            do throws(SQLError) { try IdempotencyStore.release(key, session) } catch {
                 return .refused(IdempotencyStore.unfinished)
             }
             throw error
         }
         do throws(SQLError) {
-            let outcome = try WriteOutcome(answer, session, isDDL: true)
+            let outcome = try AutocommitResult(answer, session, isDDL: true)
             let results = [OperationResult(affectedRows: outcome.affectedRows)]
-            try IdempotencyStore.keep(results, of: key, session)
+            try IdempotencyStore.save(results, of: key, session)
             return .committed(results, gtid: outcome.gtid)
         } catch {
             return .refused(.unknownOutcome(error.description, isKeyed: true))
@@ -82,16 +81,16 @@ extension WriteExecutor {
     }
 
     /// Inserts the idempotency key. Returns nil if the DDL may now run, otherwise the request's final outcome.
-    private static func intend(
+    private static func claimKey(
         _ key: IdempotentRequest, _ session: SQLSession
-    ) throws(SQLError) -> TransactionRun.End? {
-        if let end = try TransactionRun.lookUp(key, session) { return end }
+    ) throws(SQLError) -> TransactionExecution.Outcome? {
+        if let end = try TransactionExecution.lookUp(key, session) { return end }
         do throws(SQLError) {
             try IdempotencyStore.claim(key, session)
             return nil
         } catch {
             if error.errno == 1205 { return .refused(IdempotencyStore.inUse) }
-            guard error.errno == 1062, let end = try TransactionRun.replay(key, session) else { throw error }
+            guard error.errno == 1062, let end = try TransactionExecution.replay(key, session) else { throw error }
             return end
         }
     }
@@ -99,24 +98,24 @@ extension WriteExecutor {
 
 /// The idempotency keys of DDL that this node is executing. In the table they cannot be told from keys whose DDL was
 /// interrupted by a failover.
-final class KeysUnderWay: Sendable {
+final class InFlightIdempotencyKeys: Sendable {
     private let keys = Mutex<Set<String>>([])
 
     /// Reserves an idempotency key. Returns nil if a request with this key is already in flight.
-    func begin(_ key: String) -> KeyUnderWay? {
-        keys.withLock { $0.insert(key).inserted } ? KeyUnderWay(key, in: self) : nil
+    func begin(_ key: String) -> IdempotencyKeyReservation? {
+        keys.withLock { $0.insert(key).inserted } ? IdempotencyKeyReservation(key, in: self) : nil
     }
 
     fileprivate func end(_ key: String) { keys.withLock { _ = $0.remove(key) } }
 }
 
 /// Keeps an idempotency key marked as in flight until ``end()`` is called or the reservation is deallocated.
-final class KeyUnderWay: Sendable {
+final class IdempotencyKeyReservation: Sendable {
     private let key: String
-    private let keys: KeysUnderWay
+    private let keys: InFlightIdempotencyKeys
     private let isHeld = Atomic(true)
 
-    fileprivate init(_ key: String, in keys: KeysUnderWay) {
+    fileprivate init(_ key: String, in keys: InFlightIdempotencyKeys) {
         self.key = key
         self.keys = keys
     }

@@ -8,16 +8,16 @@ struct WriteExecutor: Sendable {
     let metadata: TableMetadataCache
     /// How long a client waits for its write. A write that is unconfirmed by then continues without the client.
     let timeout: Duration
-    let underWay = KeysUnderWay()
+    let keysInFlight = InFlightIdempotencyKeys()
 
     /// - Parameter key: The request's idempotency key, which is stored in the same transaction as the write.
     func execute(
         _ request: WriteRequest, key: IdempotentRequest? = nil, on pool: SQLPool
-    ) async throws(Problem) -> WriteReply {
+    ) async throws(Problem) -> AnyWriteResponse {
         let deadline = ContinuousClock.now + timeout
         switch request {
         case .ddl(let ddl):
-            defer { metadata.forgetAll() }
+            defer { metadata.invalidateAll() }
             return .single(try await execute(ddl, key, on: pool, by: deadline))
         case .transaction(let operations):
             return .transaction(try await transact(operations, key, on: pool, by: deadline))
@@ -34,23 +34,24 @@ struct WriteExecutor: Sendable {
     }
 
     private func keyed(
-        _ work: Operation.Work, _ key: IdempotentRequest?, on pool: SQLPool, by deadline: ContinuousClock.Instant
-    ) async throws(Problem) -> WriteReply {
-        .single(WriteAnswer(try await transact([Operation(work)], key, on: pool, by: deadline)))
+        _ mutation: WriteOperation.Mutation, _ key: IdempotentRequest?, on pool: SQLPool,
+        by deadline: ContinuousClock.Instant
+    ) async throws(Problem) -> AnyWriteResponse {
+        .single(WriteResponse(try await transact([WriteOperation(mutation)], key, on: pool, by: deadline)))
     }
 
     // MARK: Single autocommit statements
 
     private func insert(
         _ insert: WriteRequest.Insert, on pool: SQLPool, by deadline: ContinuousClock.Instant
-    ) async throws(Problem) -> WriteAnswer {
+    ) async throws(Problem) -> WriteResponse {
         let planned = try await planner.plan(insert, on: pool, by: deadline)
         do {
             return try await run(planned.statement, id: planned.id, on: pool, by: deadline)
         } catch {
             // The cached table metadata may be stale. A rejected statement changed nothing, so a retry is safe.
             guard let errno = error.errno, InsertPlanner.schemaErrors.contains(errno) else { throw error }
-            metadata.forget(insert.table)
+            metadata.invalidate(insert.table)
             guard planned.usedCache else { throw error }
             return try await self.insert(insert, on: pool, by: deadline)
         }
@@ -60,21 +61,21 @@ struct WriteExecutor: Sendable {
 
     private func run(
         _ statement: WriteStatement, id: RowID? = nil, on pool: SQLPool, by deadline: ContinuousClock.Instant
-    ) async throws(Problem) -> WriteAnswer {
-        let outcome: WriteOutcome
+    ) async throws(Problem) -> WriteResponse {
+        let outcome: AutocommitResult
         do {
             outcome = try await pool.run(deadline: max(.zero, deadline - .now)) { session throws(SQLError) in
-                try WriteOutcome(session.execute(statement.sql, statement.parameters), session, isDDL: false)
+                try AutocommitResult(session.execute(statement.sql, statement.parameters), session, isDDL: false)
             }
         } catch {
             throw Problem(error, id: id)
         }
-        return await answer(outcome, id: id)
+        return await response(outcome, id: id)
     }
 
-    func answer(_ outcome: WriteOutcome, id: RowID? = nil) async -> WriteAnswer {
+    func response(_ outcome: AutocommitResult, id: RowID? = nil) async -> WriteResponse {
         let lastInsertID = outcome.lastInsertID == 0 ? nil : RowID.number(outcome.lastInsertID)
-        return WriteAnswer(
+        return WriteResponse(
             lsn: await lsn(of: outcome.gtid), gtid: outcome.gtid, id: id ?? lastInsertID,
             affectedRows: outcome.affectedRows)
     }
@@ -86,7 +87,7 @@ struct WriteExecutor: Sendable {
 }
 
 /// What MariaDB reports for an autocommitted statement: affected rows, insert ID and GTID.
-struct WriteOutcome: Sendable {
+struct AutocommitResult: Sendable {
     var affectedRows: UInt64
     var lastInsertID: UInt64
     /// The statement's GTID; nil if it wrote nothing to the binlog.
@@ -111,5 +112,116 @@ struct WriteOutcome: Sendable {
             return
         }
         throw SQLError(kind: .lost, message: "the leader's binary log is off, so the write has reached no other member")
+    }
+}
+
+/// Runs several operations, or one operation and its idempotency key, as one transaction.
+extension WriteExecutor {
+    func transact(
+        _ operations: [WriteOperation], _ key: IdempotentRequest?, on pool: SQLPool,
+        by deadline: ContinuousClock.Instant
+    ) async throws(Problem) -> TransactionResponse {
+        var mayPlanAgain = true
+        return try await respond { () throws(Problem) in
+            while true {
+                let plan = try await plan(operations, on: pool, by: deadline)
+                let end = try await run(plan.steps, key, on: pool, by: deadline)
+                guard case .refused(let problem) = end, mayPlanAgain, plan.usedCache, let errno = problem.errno,
+                    InsertPlanner.schemaErrors.contains(errno)
+                else { return end }
+                // The cached table metadata may be stale. Everything was rolled back, so plan and try once more.
+                mayPlanAgain = false
+                metadata.invalidateAll()
+            }
+        }
+    }
+
+    /// Runs `attempt` and builds the response. If the table of idempotency keys is missing, creates it and retries once.
+    func respond(
+        _ attempt: () async throws(Problem) -> TransactionExecution.Outcome
+    ) async throws(Problem) -> TransactionResponse {
+        var mayCreateKeyTable = true
+        while true {
+            switch try await attempt() {
+            case .committed(let results, let gtid):
+                return TransactionResponse(lsn: await lsn(of: gtid), gtid: gtid, results: results)
+            case .replayed(let results, let position):
+                return TransactionResponse(gtid: position.isEmpty ? nil : position, results: results, replayed: true)
+            case .refused(let problem): throw problem
+            case .missingKeyTable(let account):
+                guard mayCreateKeyTable else {
+                    throw .unavailable(
+                        "The table of idempotency keys can't be used by \(account).", retryAfterSeconds: 5)
+                }
+                mayCreateKeyTable = false
+                try await createKeyTable(for: account)
+            }
+        }
+    }
+
+    private func createKeyTable(for account: String) async throws(Problem) {
+        do {
+            try await cluster.prepareIdempotency(account: account)
+        } catch {
+            throw .unavailable(
+                "The table of idempotency keys could not be made: \(error). Nothing was executed.", retryAfterSeconds: 1
+            )
+        }
+    }
+
+    private func run(
+        _ steps: [TransactionExecution.PlannedStatement], _ key: IdempotentRequest?, on pool: SQLPool,
+        by deadline: ContinuousClock.Instant
+    ) async throws(Problem) -> TransactionExecution.Outcome {
+        let latch = CommitTimeoutLatch()
+        let run = TransactionExecution(steps: steps, key: key, latch: latch)
+        do {
+            return try await pool.run(deadline: max(.zero, deadline - .now)) { session throws(SQLError) in
+                try run.execute(session)
+            }
+        } catch {
+            guard error.isOutcomeUnknown else { throw Problem(error) }
+            // This also covers errors that the SQL thread threw, which always precede COMMIT.
+            if latch.abandon() {
+                throw .unavailable(
+                    "\(error.description). It was not yet committed and is rolled back: nothing was executed.",
+                    retryAfterSeconds: 1)
+            }
+            throw .unknownOutcome(error.description, isKeyed: key != nil)
+        }
+    }
+
+    // MARK: Planning
+
+    private func plan(
+        _ operations: [WriteOperation], on pool: SQLPool, by deadline: ContinuousClock.Instant
+    ) async throws(Problem) -> (steps: [TransactionExecution.PlannedStatement], usedCache: Bool) {
+        var steps: [TransactionExecution.PlannedStatement] = []
+        var usedCache = false
+        for (index, operation) in operations.enumerated() {
+            do throws(Problem) {
+                var step: TransactionExecution.PlannedStatement
+                switch operation.mutation {
+                case .insert(let insert):
+                    let planned = try await planner.plan(insert, on: pool, by: deadline)
+                    usedCache = usedCache || planned.usedCache
+                    step = TransactionExecution.PlannedStatement(statement: planned.statement, id: planned.id)
+                case .update(let update):
+                    step = TransactionExecution.PlannedStatement(statement: WriteStatement(update))
+                case .delete(let delete):
+                    step = TransactionExecution.PlannedStatement(statement: WriteStatement(delete))
+                case .statement(let statement):
+                    step = TransactionExecution.PlannedStatement(
+                        statement: WriteStatement(sql: statement.sql, parameters: statement.parameters),
+                        isClientSQL: true
+                    )
+                }
+                step.expectRows = operation.expectRows
+                steps.append(step)
+            } catch {
+                throw error.at(operation: index)
+            }
+        }
+        return (steps, usedCache)
     }
 }

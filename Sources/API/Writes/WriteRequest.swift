@@ -1,21 +1,19 @@
-import MariaDBClient
-
 /// A parsed write request, validated as far as possible without the database.
 enum WriteRequest: Sendable, Hashable {
     case insert(Insert)
     case update(Update)
     case delete(Delete)
     case ddl(DDLStatement)
-    case transaction([Operation])
+    case transaction([WriteOperation])
 
     struct Insert: Sendable, Hashable {
-        var table: TableName
+        var table: QualifiedTable
         /// The columns to insert. If empty, a row of defaults is inserted.
         var values: [ColumnValue]
     }
 
     struct Update: Sendable, Hashable {
-        var table: TableName
+        var table: QualifiedTable
         /// The columns to assign. Never empty.
         var set: [ColumnValue]
         /// The column values that select the rows to update. Never empty.
@@ -23,13 +21,13 @@ enum WriteRequest: Sendable, Hashable {
     }
 
     struct Delete: Sendable, Hashable {
-        var table: TableName
+        var table: QualifiedTable
         /// The column values that select the rows to delete. Never empty.
         var whereKey: [ColumnValue]
     }
 
     /// The kind of write. The raw value is the last segment of its path, as in `/write/insert`.
-    enum Form: String, CaseIterable {
+    enum WriteKind: String, CaseIterable {
         case insert
         case update
         case delete
@@ -38,7 +36,7 @@ enum WriteRequest: Sendable, Hashable {
     }
 
     /// Reads the body of `POST /write/<form>`.
-    init(_ form: Form, body: JSONValue) throws(Problem) {
+    init(_ form: WriteKind, body: JSONValue) throws(Problem) {
         let fields = try RequestFields(body)
         switch form {
         case .insert: self = .insert(try Insert(fields))
@@ -47,11 +45,11 @@ enum WriteRequest: Sendable, Hashable {
         case .ddl:
             try fields.allow(["ddl"])
             self = .ddl(try DDLStatement(try fields.string("ddl")))
-        case .transaction: self = .transaction(try Operation.list(fields))
+        case .transaction: self = .transaction(try WriteOperation.list(fields))
         }
     }
 
-    init(_ form: Form, body: [UInt8]) throws(Problem) { try self.init(form, body: try JSONValue(body: body)) }
+    init(_ form: WriteKind, body: [UInt8]) throws(Problem) { try self.init(form, body: try JSONValue(body: body)) }
 }
 
 extension WriteRequest.Insert {
@@ -74,5 +72,73 @@ extension WriteRequest.Delete {
     init(_ fields: RequestFields) throws(Problem) {
         try fields.allow(["table", "where_key"])
         self.init(table: try fields.table(), whereKey: try fields.whereKey())
+    }
+}
+
+/// One step of `POST /write/transaction`: a structured insert, update or delete, or a SQL statement.
+struct WriteOperation: Sendable, Hashable {
+    enum Mutation: Sendable, Hashable {
+        case insert(WriteRequest.Insert)
+        case update(WriteRequest.Update)
+        case delete(WriteRequest.Delete)
+        case statement(DMLStatement)
+    }
+
+    static let countMax = 1_000
+
+    var mutation: Mutation
+    /// The transaction is rolled back unless the operation affects exactly this many rows.
+    var expectRows: UInt64?
+
+    /// Parses the request body `{"operations": […]}`.
+    static func list(_ fields: RequestFields) throws(Problem) -> [WriteOperation] {
+        try fields.allow(["operations"])
+        guard case .array(let elements) = try fields.required("operations") else {
+            throw .badRequest("The field 'operations' must be an array.")
+        }
+        guard (1...countMax).contains(elements.count) else {
+            throw .badRequest("A transaction has 1 to \(countMax) operations, not \(elements.count).")
+        }
+        var operations: [WriteOperation] = []
+        for (index, element) in elements.enumerated() {
+            do throws(Problem) {
+                operations.append(try WriteOperation(try RequestFields(element, subject: "It")))
+            } catch {
+                throw error.at(operation: index)
+            }
+        }
+        return operations
+    }
+
+    private init(_ fields: RequestFields) throws(Problem) {
+        let kinds = ["insert", "update", "delete", "sql"].filter { fields[$0] != nil }
+        guard kinds.count == 1, let kind = kinds.first else {
+            throw .badRequest("It must have one of the fields 'insert', 'update', 'delete' and 'sql'.")
+        }
+        try fields.allow(kind == "sql" ? ["sql", "params", "expect_rows"] : [kind, "expect_rows"])
+        switch kind {
+        case "insert": mutation = .insert(try WriteRequest.Insert(try fields.nested(kind)))
+        case "update": mutation = .update(try WriteRequest.Update(try fields.nested(kind)))
+        case "delete": mutation = .delete(try WriteRequest.Delete(try fields.nested(kind)))
+        default:
+            mutation = .statement(
+                try DMLStatement(try fields.string("sql"), parameters: try fields.parameters("params")))
+        }
+        expectRows = try fields.optionalInteger("expect_rows", in: 0...UInt64(Int64.max))
+    }
+
+    init(_ mutation: Mutation, expectRows: UInt64? = nil) {
+        self.mutation = mutation
+        self.expectRows = expectRows
+    }
+}
+
+extension Problem {
+    /// A copy of the problem that names the transaction's failed operation by its index.
+    func at(operation index: Int) -> Problem {
+        var problem = self
+        problem.operation = index
+        problem.detail = "operations[\(index)]: \(detail)"
+        return problem
     }
 }

@@ -1,3 +1,5 @@
+import Synchronization
+
 /// A bounded pool of MariaDB sessions, each on its own thread, for async callers. No cooperative thread ever blocks on
 /// the server.
 ///
@@ -14,7 +16,7 @@ public final class SQLPool: Sendable {
 
     private let threads: SessionThreads
     /// A separate session for KILL QUERY, because all pooled sessions may be busy.
-    private let killers: SessionThreads
+    private let killThread: SessionThreads
     private let keepsTransactions: Bool
     /// The default deadline for calls that specify none.
     public let deadline: Duration
@@ -27,14 +29,14 @@ public final class SQLPool: Sendable {
         name: String = "sql-pool", keepsTransactions: Bool = false
     ) {
         threads = SessionThreads(configuration, threadsMax: size, queueMax: queueMax, name: name)
-        killers = SessionThreads(configuration, threadsMax: 1, queueMax: queueMax, name: name + "-kill")
+        killThread = SessionThreads(configuration, threadsMax: 1, queueMax: queueMax, name: name + "-kill")
         self.deadline = deadline
         self.keepsTransactions = keepsTransactions
     }
 
     deinit {
         threads.close(interrupting: false)
-        killers.close(interrupting: false)
+        killThread.close(interrupting: false)
     }
 
     public var occupancy: Occupancy { threads.occupancy }
@@ -45,9 +47,9 @@ public final class SQLPool: Sendable {
     public func run<Value: Sendable>(
         deadline: Duration? = nil, _ body: @escaping @Sendable (SQLSession) throws(SQLError) -> Value
     ) async throws(SQLError) -> Value {
-        let call = SQLCall<Value>()
+        let call = PendingSQLCall<Value>()
         try threads.submit(
-            SessionThreads.Work { [keepsTransactions] session in
+            SessionThreads.WorkItem { [keepsTransactions] session in
                 let (result, keeps) = SQLPool.perform(body, session, keepsTransactions)
                 call.finish(result)
                 return keeps
@@ -64,10 +66,10 @@ public final class SQLPool: Sendable {
         _ body: @escaping @Sendable (Result<SQLSession, SQLError>) -> Void
     ) throws(SQLError) {
         try threads.submit(
-            SessionThreads.Work { session in
+            SessionThreads.WorkItem { session in
                 body(session)
                 guard case .success(let open) = session else { return false }
-                return !open.isLost && SQLPool.isClean(open)
+                return !open.isLost && SQLPool.rollBackIfOpen(open)
             })
     }
 
@@ -75,14 +77,14 @@ public final class SQLPool: Sendable {
     /// releases a commit that waits for the quorum. The killed session must not be reused.
     /// - Parameter connection: The session's ``SQLSession/threadID``.
     public func killQuery(_ connection: UInt) {
-        let work = SessionThreads.Work { session in
+        let work = SessionThreads.WorkItem { session in
             guard case .success(let open) = session else { return false }
             do throws(SQLError) { try open.query("KILL QUERY \(connection)") } catch {
                 // A failed KILL is harmless: the query has already finished, or will hit its time limit.
             }
             return !open.isLost
         }
-        do throws(SQLError) { try killers.submit(work) } catch {
+        do throws(SQLError) { try killThread.submit(work) } catch {
             // The kill queue is closed or full, so the statement runs until its own time limit.
         }
     }
@@ -95,7 +97,7 @@ public final class SQLPool: Sendable {
     /// with `interrupting`.
     public func close(interrupting: Bool = false) {
         threads.close(interrupting: interrupting)
-        killers.close(interrupting: interrupting)
+        killThread.close(interrupting: interrupting)
     }
 
     private static func perform<Value>(
@@ -104,15 +106,15 @@ public final class SQLPool: Sendable {
     ) -> (Result<Value, SQLError>, keeps: Bool) {
         do {
             let open = try session.get()
-            return (.success(try body(open)), keeps: keepsTransactions || isClean(open))
+            return (.success(try body(open)), keeps: keepsTransactions || rollBackIfOpen(open))
         } catch {
             guard case .success(let open) = session, !open.isLost else { return (.failure(error), keeps: false) }
-            return (.failure(error), keeps: keepsTransactions || isClean(open))
+            return (.failure(error), keeps: keepsTransactions || rollBackIfOpen(open))
         }
     }
 
     /// Rolls back any open transaction. Returns false if that fails, so that the session must not be reused.
-    private static func isClean(_ session: SQLSession) -> Bool {
+    private static func rollBackIfOpen(_ session: SQLSession) -> Bool {
         guard session.isInTransaction else { return true }
         do {
             try session.query("ROLLBACK")
@@ -121,4 +123,56 @@ public final class SQLPool: Sendable {
             return false
         }
     }
+}
+
+/// One MariaDB session on its own thread, for async callers. It suits probes and administration, whose calls are
+/// sequential and must not hang on an unresponsive server.
+public final class SQLRunner: Sendable {
+    private let makePool: @Sendable () -> SQLPool
+    private let pool: Mutex<SQLPool>
+    /// The default deadline for calls that specify none.
+    public let deadline: Duration
+
+    /// - Parameter keepsTransactions: If true, an open transaction continues in the next call instead of being rolled
+    ///   back.
+    public init(
+        _ configuration: SQLConfiguration, deadline: Duration = .seconds(5), name: String = "sql-runner",
+        keepsTransactions: Bool = false
+    ) {
+        self.deadline = deadline
+        makePool = {
+            SQLPool(
+                configuration, size: 1, queueMax: 64, deadline: deadline, name: name,
+                keepsTransactions: keepsTransactions)
+        }
+        pool = Mutex(makePool())
+    }
+
+    deinit { close() }
+
+    /// Runs `body` with the session, which is opened again when it was lost. Past the deadline the caller gets `.timeout`
+    /// (or `.busy` when an earlier call still holds the thread): then see ``abandon()``.
+    @discardableResult
+    public func run<Value: Sendable>(
+        deadline: Duration? = nil, _ body: @escaping @Sendable (SQLSession) throws(SQLError) -> Value
+    ) async throws(SQLError) -> Value {
+        try await pool.withLock { $0 }.run(deadline: deadline, body)
+    }
+
+    /// Runs one statement in the text protocol.
+    @discardableResult
+    public func query(_ sql: String, deadline: Duration? = nil) async throws(SQLError) -> SQLResult {
+        try await run(deadline: deadline) { session throws(SQLError) in try session.query(sql) }
+    }
+
+    /// Replaces the session and its thread, even if they are stuck. A call in flight fails with `.lost`, and its
+    /// outcome is unknown. The old thread exits with its connection: usually at once, and at the latest after the
+    /// connect timeout.
+    public func abandon() {
+        let stuck = pool.withLock { exchange(&$0, with: makePool()) }
+        stuck.close(interrupting: true)
+    }
+
+    /// Closes the session and rejects further calls.
+    public func close(interrupting: Bool = true) { pool.withLock { $0 }.close(interrupting: interrupting) }
 }

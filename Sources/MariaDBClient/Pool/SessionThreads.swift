@@ -4,7 +4,7 @@ import Foundation
 ///
 /// Unchecked: all state is guarded by `condition`. Only its own thread uses a session, except for `interrupt()`.
 final class SessionThreads: @unchecked Sendable {
-    struct Work {
+    struct WorkItem {
         /// Receives a session, or the error that prevented one. Returns whether the session may be reused.
         let run: @Sendable (Result<SQLSession, SQLError>) -> Bool
         /// Called before a session is opened. Returning false skips the work.
@@ -16,7 +16,7 @@ final class SessionThreads: @unchecked Sendable {
     private let queueMax: Int
     private let name: String
     private let condition = NSCondition()
-    private var queue: [Work] = []
+    private var queue: [WorkItem] = []
     /// Bumped by ``reset(interrupting:)``: sessions of an older generation are closed before their next use.
     private var generation = 0
     private var isClosed = false
@@ -38,7 +38,7 @@ final class SessionThreads: @unchecked Sendable {
         }
     }
 
-    func submit(_ work: Work) throws(SQLError) {
+    func submit(_ work: WorkItem) throws(SQLError) {
         let refusal: SQLError? = condition.withLock {
             if isClosed { return SQLError(kind: .closed, message: "\(name) is closed") }
             if queue.count >= queueMax {
@@ -66,7 +66,7 @@ final class SessionThreads: @unchecked Sendable {
 
     /// Closes all sessions like ``reset(interrupting:)`` and stops the threads. Queued work fails with `.closed`.
     func close(interrupting: Bool) {
-        let abandoned: [Work] = condition.withLock {
+        let abandoned: [WorkItem] = condition.withLock {
             isClosed = true
             if interrupting {
                 generation += 1
@@ -112,7 +112,7 @@ final class SessionThreads: @unchecked Sendable {
 
     /// Blocks until there is work, or returns nil if the thread must exit. Closes an idle session that a reset has
     /// outdated.
-    private func next(closing session: SQLSession?, of sessionGeneration: Int) -> (Work, Int)? {
+    private func next(closing session: SQLSession?, of sessionGeneration: Int) -> (WorkItem, Int)? {
         condition.withLock {
             idle += 1
             defer { idle -= 1 }

@@ -1,4 +1,5 @@
 import ClusterCore
+import MariaDBClient
 
 /// A snapshot of a MariaDB server's replication variables and status counters.
 public struct DatabaseObservation: Sendable, Hashable {
@@ -43,5 +44,56 @@ public struct DatabaseObservation: Sendable, Hashable {
         var position = slavePosition
         position.advance(to: binlogPosition)
         return position
+    }
+}
+
+/// One row of SHOW ALL SLAVES STATUS. Columns that a server version lacks are nil or empty.
+public struct ReplicaChannel: Sendable, Hashable {
+    public enum IOState: String, Sendable, Hashable {
+        case running = "Yes"
+        case connecting = "Connecting"
+        case preparing = "Preparing"
+        case stopped = "No"
+    }
+
+    public struct Failure: Sendable, Hashable {
+        public var errno: UInt32
+        public var message: String
+    }
+
+    /// The channel's `Connection_name`; empty for the default channel.
+    public var name: String
+    public var source: String
+    public var io: IOState
+    public var isApplying: Bool
+    public var ioFailure: Failure?
+    public var sqlFailure: Failure?
+    /// `Seconds_Behind_Master`; nil if the server does not know it, as when replication is stopped.
+    public var secondsBehind: UInt64?
+    /// `Gtid_IO_Pos`: the position that the channel has received, but not necessarily applied.
+    public var receivedPosition: GTIDPosition?
+    /// `Gtid_Slave_Pos`: the position that the channel has applied.
+    public var appliedPosition: GTIDPosition?
+
+    public var isRunning: Bool { io == .running && isApplying }
+    /// The lag as a `Double`. `map(Double.init)` would pick `init(bitPattern:)` and turn 12 s into 6e-323 s.
+    public var lagSeconds: Double? { secondsBehind.map { Double($0) } }
+
+    /// Parses a row of SHOW ALL SLAVES STATUS, keyed by column name.
+    public init(_ row: [String: String]) {
+        name = row["Connection_name"] ?? ""
+        source = "\(row["Master_Host"] ?? ""):\(row["Master_Port"] ?? "")"
+        io = row["Slave_IO_Running"].flatMap { IOState(rawValue: $0) } ?? .stopped
+        isApplying = row["Slave_SQL_Running"] == "Yes"
+        ioFailure = ReplicaChannel.failure(row["Last_IO_Errno"], row["Last_IO_Error"])
+        sqlFailure = ReplicaChannel.failure(row["Last_SQL_Errno"], row["Last_SQL_Error"])
+        secondsBehind = row["Seconds_Behind_Master"].flatMap { UInt64($0) }
+        receivedPosition = row["Gtid_IO_Pos"].flatMap { GTIDPosition($0) }
+        appliedPosition = row["Gtid_Slave_Pos"].flatMap { GTIDPosition($0) }
+    }
+
+    private static func failure(_ errno: String?, _ message: String?) -> Failure? {
+        guard let errno = errno.flatMap({ UInt32($0) }), errno != 0 else { return nil }
+        return Failure(errno: errno, message: ServerMessage.withoutLiterals(message ?? ""))
     }
 }

@@ -8,7 +8,7 @@ public enum DatabaseProbe {
     /// Reads the server's state with five statements, in under a millisecond if it is healthy. Blocks: call it on a
     /// ``SQLRunner``'s thread.
     public static func observe(_ session: SQLSession) throws(SQLError) -> DatabaseObservation {
-        let variables = try ServerAnswer(
+        let variables = try ServerVariables(
             session.query(
                 """
                 SELECT @@version AS version, @@server_id AS server_id, \(SQLSession.isReadOnly) AS read_only, \
@@ -17,7 +17,7 @@ public enum DatabaseProbe {
                 @@max_connections AS max_connections
                 """
             ).dictionaries.first ?? [:])
-        let status = try ServerAnswer(
+        let status = try ServerVariables(
             status(session, like: "Rpl_semi_sync_master_%", "Com_start_%", "Uptime", "Threads_connected"))
         let version = try variables.text("version")
         return DatabaseObservation(
@@ -175,14 +175,14 @@ public struct ForeignTable: Sendable, Hashable, CustomStringConvertible {
 }
 
 /// Parses server variables by name, with errors that name the missing or malformed variable.
-struct ServerAnswer {
+struct ServerVariables {
     private let values: [String: String]
 
     init(_ values: [String: String]) { self.values = values }
 
     func text(_ name: String) throws(SQLError) -> String {
         guard let value = values[name] else {
-            throw SQLError(kind: .client, message: "the server does not give \(name)")
+            throw SQLError(kind: .client, message: "the server does not report \(name)")
         }
         return value
     }
@@ -190,7 +190,7 @@ struct ServerAnswer {
     func parsed<Value>(_ name: String, _ parse: (String) -> Value?) throws(SQLError) -> Value {
         let text = try text(name)
         guard let value = parse(text) else {
-            throw SQLError(kind: .client, message: "the server gives '\(text)' for \(name)")
+            throw SQLError(kind: .client, message: "the server reports '\(text)' for \(name)")
         }
         return value
     }

@@ -14,36 +14,38 @@ import Testing
         let policy = AccessPolicy(
             token: hasToken ? APIToken(Self.secret) : nil, loopbackRole: loopbackExempt ? .admin : nil,
             clusterSecret: APIToken("the cluster's own"))
-        func may(_ act: AccessPolicy.Act, _ peer: PeerAddress, _ headers: HTTPFields = [:]) -> Bool {
-            policy.refusal(act, peer: peer, headers: headers) == nil
+        func may(_ permission: AccessPolicy.Permission, _ peer: RequestOrigin, _ headers: HTTPFields = [:]) -> Bool {
+            policy.refusal(permission, peer: peer, headers: headers) == nil
         }
         #expect(may(.read, .loopback) == loopbackExempt)
         #expect(may(.write, .loopback) == loopbackExempt)
         #expect(!may(.write, .loopback, [.origin: "http://evil.example"]))
         #expect(may(.read, .loopback, [.origin: "http://localhost:3000"]) == loopbackExempt)
-        for act in AccessPolicy.Act.allCases {
-            #expect(!may(act, .elsewhere))
-            #expect(!may(act, .elsewhere, [HTTPField.Name("X-Forwarded-For")!: "127.0.0.1"]))
-            #expect(may(act, .elsewhere, [.authorization: "Bearer \(Self.secret)"]) == hasToken)
-            #expect(may(act, .elsewhere, [.authorization: "bearer \(Self.secret)"]) == hasToken)
-            #expect(!may(act, .loopback, [.authorization: "Bearer \(Self.secret)x"]), "a wrong token is not forgiven")
-            #expect(!may(act, .elsewhere, [.authorization: "Basic \(Self.secret)"]))
-            #expect(!may(act, .elsewhere, [.authorization: Self.secret]))
-            #expect(may(act, .elsewhere, [.forwardSecret: "the cluster's own"]))
-            #expect(!may(act, .loopback, [.forwardSecret: "another cluster's"]))
-            #expect(!may(act, .loopback, [.forwardSecret: ""]))
+        for permission in AccessPolicy.Permission.allCases {
+            #expect(!may(permission, .remote))
+            #expect(!may(permission, .remote, [HTTPField.Name("X-Forwarded-For")!: "127.0.0.1"]))
+            #expect(may(permission, .remote, [.authorization: "Bearer \(Self.secret)"]) == hasToken)
+            #expect(may(permission, .remote, [.authorization: "bearer \(Self.secret)"]) == hasToken)
+            #expect(
+                !may(permission, .loopback, [.authorization: "Bearer \(Self.secret)x"]), "a wrong token is not forgiven"
+            )
+            #expect(!may(permission, .remote, [.authorization: "Basic \(Self.secret)"]))
+            #expect(!may(permission, .remote, [.authorization: Self.secret]))
+            #expect(may(permission, .remote, [.forwardSecret: "the cluster's own"]))
+            #expect(!may(permission, .loopback, [.forwardSecret: "another cluster's"]))
+            #expect(!may(permission, .loopback, [.forwardSecret: ""]))
         }
     }
 
     @Test("This machine's users may do what api.loopback_role says", arguments: APIRole.allCases)
     func loopbackRole(_ role: APIRole) {
         let policy = AccessPolicy(loopbackRole: role)
-        for act in AccessPolicy.Act.allCases {
-            #expect((policy.refusal(act, peer: .loopback, headers: [:]) == nil) == (role >= act.role))
+        for permission in AccessPolicy.Permission.allCases {
+            #expect((policy.refusal(permission, peer: .loopback, headers: [:]) == nil) == (role >= permission.role))
             for name in ["X-Forwarded-For", "Forwarded", "Via", "X-Real-IP"] {
                 let headers: HTTPFields = [HTTPField.Name(name)!: "203.0.113.9"]
                 #expect(
-                    policy.refusal(act, peer: .loopback, headers: headers)?.status == 401,
+                    policy.refusal(permission, peer: .loopback, headers: headers)?.status == 401,
                     "a web server asks for others")
             }
         }
@@ -79,7 +81,7 @@ import Testing
             ("128.0.0.1", false), ("::ffff:10.0.0.1", false), ("fe80::1", false), ("127.0.0.1.evil", false),
             ("", false),
         ])
-    func loopback(_ address: String, _ isLoopback: Bool) { #expect(PeerAddress.isLoopback(address) == isLoopback) }
+    func loopback(_ address: String, _ isLoopback: Bool) { #expect(RequestOrigin.isLoopback(address) == isLoopback) }
 
     @Test(
         "A web page whose name leads here gets no answer",
@@ -89,7 +91,7 @@ import Testing
             ("127.0.0.1.evil.example:8080", false), ("db1.evil.example", false),
         ] as [(String?, Bool)])
     func names(_ authority: String?, _ isOwn: Bool) {
-        #expect(AccessPolicy.isOwnName(authority, machine: "db1.example.com") == isOwn)
+        #expect(AccessPolicy.isLocalHostName(authority, machine: "db1.example.com") == isOwn)
         let policy = AccessPolicy(loopbackRole: .admin)
         guard !isOwn else { return }
         #expect(policy.refusal(.read, peer: .loopback, authority: authority, headers: [:])?.status == 401)
@@ -97,10 +99,10 @@ import Testing
 
     @Test("A peer without an address is not trusted")
     func unknownPeer() throws {
-        #expect(PeerAddress(nil) == .elsewhere)
-        #expect(PeerAddress(try SocketAddress(ipAddress: "127.0.0.1", port: 1)) == .loopback)
-        #expect(PeerAddress(try SocketAddress(ipAddress: "192.0.2.1", port: 1)) == .elsewhere)
-        #expect(PeerAddress(try SocketAddress(unixDomainSocketPath: "/tmp/s")) == .elsewhere)
+        #expect(RequestOrigin(nil) == .remote)
+        #expect(RequestOrigin(try SocketAddress(ipAddress: "127.0.0.1", port: 1)) == .loopback)
+        #expect(RequestOrigin(try SocketAddress(ipAddress: "192.0.2.1", port: 1)) == .remote)
+        #expect(RequestOrigin(try SocketAddress(unixDomainSocketPath: "/tmp/s")) == .remote)
     }
 
     @Test("Over the wire: without the exemption a change needs the token, and says so")
@@ -156,13 +158,14 @@ import Testing
         _ = try book.revoke("gone", now: now)
         let policy = AccessPolicy(
             token: APIToken(Self.secret), tokens: TokenDirectory(book), loopbackRole: .admin, clusterSecret: nil)
-        for act in AccessPolicy.Act.allCases {
-            for peer in [PeerAddress.loopback, .elsewhere] {
+        for permission in AccessPolicy.Permission.allCases {
+            for peer in [RequestOrigin.loopback, .remote] {
                 func status(_ token: String) -> Int? {
-                    policy.refusal(act, peer: peer, headers: [.authorization: "Bearer \(token)"])?.status
+                    policy.refusal(permission, peer: peer, headers: [.authorization: "Bearer \(token)"])?.status
                 }
                 #expect(
-                    status(good.text) == (role >= act.role ? nil : 403), "loopback gives a token no more than its role")
+                    status(good.text) == (role >= permission.role ? nil : 403),
+                    "loopback gives a token no more than its role")
                 #expect(status(Self.secret) == nil, "api.token_file goes on")
                 for bad in [old.text, gone.text, IssuedToken().text, String(good.text.dropLast()) + "!"] {
                     #expect(status(bad) == 401)

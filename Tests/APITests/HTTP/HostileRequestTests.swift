@@ -60,7 +60,7 @@ import Testing
                 let found = try await client.query("SELECT COUNT(*) FROM t WHERE v = ?", "\"params\": [\(json)]")
                 #expect(found.text.contains("[[1]]"), "\(text): \(found.text)")
                 let deleted = try await client.post("/write/delete", #"{"table": "t", "where_key": {"v": \#(json)}}"#)
-                #expect(try deleted.decoded(WriteAnswer.self).affectedRows == 1)
+                #expect(try deleted.decoded(WriteResponse.self).affectedRows == 1)
             }
             #expect(try await runner.query("SELECT COUNT(*) FROM t").scalar == "0")
         }
@@ -130,7 +130,7 @@ import Testing
 /// Names made of what has broken quoting elsewhere.
 private struct HostileNames {
     private var random: SplitMix64
-    private static let pieces: [String] = [
+    private static let chunks: [String] = [
         "`", "``", "\\", "'", "\"", ";", "--", "/*", "*/", "#", "\u{0}", "\n", ".", " ", "=", "(", ")", "a", "é", "ﬀ",
         "日本", "😀", "𝔘",
         "\u{FFFF}", "\u{202E}", "\u{2018}", "\u{FF40}", "DROP TABLE t", "` = 1 OR 1 = 1 -- ", "`; DELETE FROM t; -- ",
@@ -143,7 +143,7 @@ private struct HostileNames {
         // Every fourth is a name that MariaDB takes, and that does not exist.
         if random.next() % 4 == 0 { return "none_é日_\(random.next() % 1_000)" }
         let count = 1 + Int(random.next() % 6)
-        let name = (0..<count).map { _ in Self.pieces[Int(random.next() % UInt64(Self.pieces.count))] }.joined()
+        let name = (0..<count).map { _ in Self.chunks[Int(random.next() % UInt64(Self.chunks.count))] }.joined()
         return name == "a" || name == "0" ? name + "`" : name
     }
 }

@@ -40,12 +40,12 @@ import Testing
                 #expect(second.headers[.idempotentReplayed] == "true" && second.text.contains(#""replayed":true"#))
                 #expect(try await runner.query("SELECT * FROM t").rows == rows)
                 if form == "transaction" {
-                    let one = try first.decoded(TransactionAnswer.self)
-                    let two = try second.decoded(TransactionAnswer.self)
+                    let one = try first.decoded(TransactionResponse.self)
+                    let two = try second.decoded(TransactionResponse.self)
                     #expect(one.results == two.results && two.gtid != nil)
                 } else {
-                    let one = try first.decoded(WriteAnswer.self)
-                    let two = try second.decoded(WriteAnswer.self)
+                    let one = try first.decoded(WriteResponse.self)
+                    let two = try second.decoded(WriteResponse.self)
                     #expect(one.id == two.id && one.affectedRows == two.affectedRows && two.gtid != nil)
                 }
             }
@@ -79,7 +79,7 @@ import Testing
 
     @Test(
         "A request whose key is under way gets 409 and Retry-After, also at the commit", arguments: ["insert", "ddl"])
-    func underWay(_ form: String) async throws {
+    func keysInFlight(_ form: String) async throws {
         try await MariaDBServer.withServer(id: form == "ddl" ? 16 : 17) { server in
             try await server.sql("CREATE DATABASE d; CREATE TABLE d.t (id BIGINT PRIMARY KEY) ENGINE=InnoDB")
             let login = server.login(database: "d")

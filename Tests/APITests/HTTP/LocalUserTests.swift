@@ -16,19 +16,21 @@ import Testing
         let client = try await ClientBootstrap(group: group).connect(to: #require(server.localAddress)).get()
         let channel = try await accepted.futureResult.get()
         defer { channel.close(promise: nil) }
-        #expect(await LocalUser(of: channel) == LocalUser(number: geteuid()))
+        #expect(await LocalUser(of: channel) == LocalUser(uid: geteuid()))
         try await client.close()
-        #expect(LocalUser(number: 0).name == "root")
+        #expect(LocalUser(uid: 0).name == "root")
     }
 
     @Test func webServersAreKnownByTheProgramsOfTheirUser() {
-        let host = WebServers(programs: [0: ["nginx"], 33: ["nginx", "php-fpm8.2"], 99: ["haproxy"], 1_000: ["curl"]])
+        let host = ReverseProxyDetector(programs: [
+            0: ["nginx"], 33: ["nginx", "php-fpm8.2"], 99: ["haproxy"], 1_000: ["curl"],
+        ])
         func passesOn(_ user: uid_t?, closes: Bool) -> Bool {
-            host.passOn(as: user.map { LocalUser(number: $0) }, closes: closes)
+            host.isProxy(as: user.map { LocalUser(uid: $0) }, closes: closes)
         }
         #expect(passesOn(99, closes: false) && passesOn(33, closes: true) && passesOn(nil, closes: false))
         #expect(!passesOn(33, closes: false), "PHP beside nginx")
         #expect(!passesOn(0, closes: true) && !passesOn(1_000, closes: true))
-        #expect(!WebServers(programs: [1_000: ["curl"]]).passOn(as: nil, closes: true))
+        #expect(!ReverseProxyDetector(programs: [1_000: ["curl"]]).isProxy(as: nil, closes: true))
     }
 }

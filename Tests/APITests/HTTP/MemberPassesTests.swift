@@ -43,11 +43,11 @@ import Testing
         let leader = clock.passes(1)
         let policy = AccessPolicy(clusterSecret: APIToken("the cluster's own"), passes: leader)
         func isTaken() -> Bool {
-            policy.refusal(.administer, peer: .elsewhere, headers: [.forwardSecret: "the cluster's own"]) == nil
+            policy.refusal(.administer, peer: .remote, headers: [.forwardSecret: "the cluster's own"]) == nil
         }
         #expect(!isTaken())
         leader.received(nil, from: 3)
-        #expect(isTaken() && leader.isEarlier(3))
+        #expect(isTaken() && leader.runsEarlierRelease(3))
         leader.update(members: [1, 2])
         #expect(!isTaken(), "it was removed")
         leader.received(nil, from: 3)

@@ -25,14 +25,14 @@ import Testing
         let folder = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
         let page = try String(
             contentsOf: folder.appendingPathComponent("../../../docs/secure.md"), encoding: .utf8)
-        let needs: [(String, APIOperation.Need)] = [
+        let needs: [(String, APIOperation.RequiredAccess)] = [
             ("nothing", .nothing), ("`monitor`", .status), ("`read`", .query), ("`write`", .write),
             ("`admin`", .administer),
         ]
-        for (role, need) in needs {
+        for (role, access) in needs {
             let lines = page.split(separator: "\n").filter { $0.hasPrefix("| \(role) | `") }
             let told = lines.flatMap { $0.split(separator: "`").map(String.init).filter { $0.contains(" /") } }
-            let real = APIOperation.all.filter { $0.need == need }.map { "\($0.method) \($0.path)" }
+            let real = APIOperation.all.filter { $0.access == access }.map { "\($0.method) \($0.path)" }
             #expect(Set(told) == Set(real), "docs/secure.md, \(role): \(Set(told).symmetricDifference(real))")
         }
     }
@@ -55,7 +55,7 @@ import Testing
                 return examples.first ?? .null
             }
             for (name, form) in [
-                ("Insert", WriteRequest.Form.insert), ("Update", .update), ("Delete", .delete), ("DDL", .ddl),
+                ("Insert", WriteRequest.WriteKind.insert), ("Update", .update), ("Delete", .delete), ("DDL", .ddl),
                 ("Transaction", .transaction),
             ] { _ = try WriteRequest(form, body: try example(name)) }
             _ = try QueryRequest(try example("Query"))

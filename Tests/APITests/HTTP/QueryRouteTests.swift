@@ -24,7 +24,7 @@ extension APIClient {
             client, _, _ in
             let written = try await client.post(
                 "/write/insert", #"{"table": "t", "values": {"id": 1, "name": "Zoë \"x\"\n"}}"#)
-            let gtid = try #require(try written.decoded(WriteAnswer.self).gtid)
+            let gtid = try #require(try written.decoded(WriteResponse.self).gtid)
             // Other tests write to the server too.
             func withoutPosition(_ text: String) -> String {
                 text.replacing(/"gtid":"[0-9,-]+"/, with: #""gtid":"…""#)

@@ -165,20 +165,20 @@ extension ByteBuffer {
     }
 }
 
-@Suite("Where a query goes") struct QueryPlaceTests {
+@Suite("Where a query goes") struct QueryDestinationTests {
     @Test("The proxy's rules", arguments: [false, true], [false, true])
     func places(hasLeader: Bool, allowsStale: Bool) throws {
         let after = try #require(GTIDPosition("0-1-7"))
         func place(
             _ route: StatementRoute, _ consistency: ReadConsistency, _ after: GTIDPosition = .init(), here: Bool = true
-        ) -> QueryPlace {
-            QueryPlace(
+        ) -> QueryDestination {
+            QueryDestination(
                 route, consistency, after: after,
                 .init(
                     isReadableHere: here, leadsHere: false, hasLeaderElsewhere: hasLeader, allowsStaleReads: allowsStale
                 ))
         }
-        let away: QueryPlace = hasLeader ? .leader : .nowhere
+        let away: QueryDestination = hasLeader ? .leader : .nowhere
         let mayStay = hasLeader || allowsStale
         #expect(place(.replica, .causal, after) == (mayStay ? .here(waitingFor: after) : .nowhere))
         #expect(place(.replica, .eventual) == (mayStay ? .here(waitingFor: nil) : .nowhere))
@@ -194,10 +194,10 @@ extension ByteBuffer {
             try QueryRequest(try JSONValue(body: Array(#"{"sql": "SELECT 1"\#(more)}"#.utf8)))
         }
         let named = try request(#", "after": "0-1-42""#)
-        #expect(named.consistency(usually: .eventual) == .causal)
-        #expect(named.consistency(usually: .leader) == .leader)
-        #expect(try request().consistency(usually: .eventual) == .eventual)
-        #expect(try request(#", "consistency": "leader""#).consistency(usually: .eventual) == .leader)
+        #expect(named.consistency(nodeDefault: .eventual) == .causal)
+        #expect(named.consistency(nodeDefault: .leader) == .leader)
+        #expect(try request().consistency(nodeDefault: .eventual) == .eventual)
+        #expect(try request(#", "consistency": "leader""#).consistency(nodeDefault: .eventual) == .leader)
     }
 
     @Test("The leader itself reads everything, and waits for nothing")
@@ -205,9 +205,9 @@ extension ByteBuffer {
         let after = try #require(GTIDPosition("0-1-7"))
         for consistency in ReadConsistency.allCases {
             for route in [StatementRoute.replica, .anywhere, .asBefore, .leader] {
-                let offer = QueryPlace.Offer(
+                let availability = QueryDestination.ReadAvailability(
                     isReadableHere: true, leadsHere: true, hasLeaderElsewhere: false, allowsStaleReads: false)
-                #expect(QueryPlace(route, consistency, after: after, offer) == .here(waitingFor: nil))
+                #expect(QueryDestination(route, consistency, after: after, availability) == .here(waitingFor: nil))
             }
         }
     }

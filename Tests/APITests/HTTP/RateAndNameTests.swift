@@ -71,7 +71,7 @@ import Testing
             for insane in ["a b", "é", String(repeating: "x", count: 65), "a\"b", "<script>"] {
                 let answer = try await client.execute(uri: "/nowhere", method: .get, headers: [.requestID: insane])
                 let made = try #require(answer.headers[.requestID])
-                #expect(answer.status == .notFound && made != insane && RequestNameMiddleware.isValid(made))
+                #expect(answer.status == .notFound && made != insane && RequestIDMiddleware.isValid(made))
             }
             let first = try await client.execute(uri: "/health", method: .get).headers[.requestID]
             let second = try await client.execute(uri: "/health", method: .get).headers[.requestID]

@@ -300,7 +300,7 @@ private func kind(_ text: String) throws -> Problem.Kind {
     /// An IPv4 address of this machine beside loopback.
     private static func otherAddress() throws -> String? {
         try System.enumerateDevices().compactMap(\.address).first { address in
-            if case .v4 = address { PeerAddress(address) == .elsewhere } else { false }
+            if case .v4 = address { RequestOrigin(address) == .remote } else { false }
         }?.ipAddress
     }
 }

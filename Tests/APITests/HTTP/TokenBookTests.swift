@@ -29,7 +29,7 @@ import Testing
         var book = TokenBook()
         let (token, record) = try book.create(
             name: "app", role: .write, expires: Self.now.addingTimeInterval(60), now: Self.now)
-        #expect(book.verdict(on: token, now: Self.now) == .good(record))
+        #expect(book.verdict(on: token, now: Self.now) == .valid(record))
         #expect(book.verdict(on: token, now: Self.now.addingTimeInterval(60)) == .expired(record))
         #expect(book.verdict(on: IssuedToken(), now: Self.now) == .unknown)
         let stolenID = try #require(IssuedToken("wolfscale_\(token.id)_\(IssuedToken().text.suffix(43))"))
@@ -65,7 +65,7 @@ import Testing
         #expect(throws: TokenBook.Refusal.full) {
             try book.create(name: "more", role: .read, expires: nil, now: Self.now)
         }
-        let later = Self.now.addingTimeInterval(61 + TokenBook.rememberedSeconds)
+        let later = Self.now.addingTimeInterval(61 + TokenBook.retentionSeconds)
         _ = try book.create(name: "more", role: .read, expires: nil, now: later)
         #expect(book.records.map(\.name) == ["more"])
     }
@@ -88,7 +88,7 @@ import Testing
                 issued.append(try books[at].create(name: "t\(step)", role: role, expires: nil, now: now).token)
             case 2:
                 guard let token = issued.randomElement(using: &generator),
-                    case .good = books[at].verdict(on: token, now: now)
+                    case .valid = books[at].verdict(on: token, now: now)
                 else { continue }
                 _ = try books[at].revoke(token.id, now: now)
                 revoked.append(token)
@@ -112,7 +112,7 @@ import Testing
                     continue
                 }
             } else {
-                guard case .good = verdict else {
+                guard case .valid = verdict else {
                     Issue.record("seed \(seed): a good token was lost")
                     continue
                 }

@@ -33,7 +33,7 @@ import Testing
                 """
             let response = try await client.post("/write/transaction", body)
             #expect(response.status == .ok, "\(response.text)")
-            let answer = try response.decoded(TransactionAnswer.self)
+            let answer = try response.decoded(TransactionResponse.self)
             #expect(answer.lsn == LSN(42) && answer.replayed == nil)
             #expect(answer.results.map(\.affectedRows) == [1, 1, 1, 1, 1, 0, 1])
             #expect(answer.results[2].id == .number(7_000_000_000_000_000_001))
@@ -43,7 +43,7 @@ import Testing
             let text = try await client.post(
                 "/write/transaction?big_integers=string", body.replacing("30.50", with: "1"))
             #expect(text.text.contains(#""id":"7000000000000000002""#))
-            let next = try #require(try text.decoded(TransactionAnswer.self).gtid.flatMap { GTID($0) })
+            let next = try #require(try text.decoded(TransactionResponse.self).gtid.flatMap { GTID($0) })
             #expect(next.sequence > gtid.sequence)
         }
     }

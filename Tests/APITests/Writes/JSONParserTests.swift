@@ -90,10 +90,10 @@ extension SplitMix64 {
 
     /// Text that is hard on quoting: quotes, backslashes, NUL, comments, other planes.
     mutating func text() -> String {
-        let pieces = [
+        let chunks = [
             "'", "\"", "`", "\\", "\u{0}", "--", "/*", "*/", ";", "?", "%", "_", "\n", "\r", "\u{1A}", "é", "€", "😀",
             "a", "B", "0", " ", "NULL", "' OR 1=1 -- ", "\\'", "${x}", "\u{2028}",
         ]
-        return (0..<count()).map { _ in pieces.randomElement(using: &self) ?? "" }.joined()
+        return (0..<count()).map { _ in chunks.randomElement(using: &self) ?? "" }.joined()
     }
 }

@@ -5,7 +5,7 @@ import Testing
 @testable import API
 
 @Suite("Write requests and their statements") struct WriteRequestTests {
-    private func request(_ form: WriteRequest.Form, _ body: String) throws -> WriteRequest {
+    private func request(_ form: WriteRequest.WriteKind, _ body: String) throws -> WriteRequest {
         try WriteRequest(form, body: Array(body.utf8))
     }
 
@@ -80,7 +80,7 @@ import Testing
             ("delete", #"{"table": "t", "where": {"a": 1}}"#, "'where'"), ("ddl", #"{"ddl": 1}"#, "'ddl'"),
         ])
     func wrong(_ form: String, _ body: String, _ named: String) throws {
-        let form = try #require(WriteRequest.Form(rawValue: form))
+        let form = try #require(WriteRequest.WriteKind(rawValue: form))
         let problem = #expect(throws: Problem.self) { try request(form, body) }
         #expect(problem?.status == 400)
         #expect(problem?.detail.contains(named) == true, "\(problem?.detail ?? "")")
@@ -89,9 +89,9 @@ import Testing
     @Test("Names: 64 characters, letters of the first plane")
     func names() throws {
         let long = String(repeating: "ü", count: 64)
-        #expect(try Identifier(long, field: "f").quoted == "`\(long)`")
+        #expect(try SQLIdentifier(long, field: "f").quoted == "`\(long)`")
         for name in [long + "x", "😀", " a", "a ", "a\u{0}", "a/b", "a\\b", "a'b", "a(b)", "a\nb"] {
-            #expect(throws: Problem.self) { try Identifier(name, field: "f") }
+            #expect(throws: Problem.self) { try SQLIdentifier(name, field: "f") }
         }
     }
 

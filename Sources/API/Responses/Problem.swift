@@ -1,0 +1,149 @@
+import Foundation
+import Hummingbird
+
+/// An HTTP error response in RFC 9457 format, with MariaDB's error number and SQLSTATE for database errors.
+struct Problem: Error, Sendable, Hashable, Codable {
+    /// The problem type. In JSON it is `urn:wolfscale:problem:` followed by the raw value.
+    enum Kind: String, Sendable, Hashable, Codable, CaseIterable {
+        case badRequest = "bad-request"
+        case unauthorized
+        case forbidden
+        case notFound = "not-found"
+        case methodNotAllowed = "method-not-allowed"
+        case tooLarge = "too-large"
+        case tooManyRequests = "too-many-requests"
+        case unsupportedMediaType = "unsupported-media-type"
+        case conflict
+        case unexpectedRows = "unexpected-rows"
+        case keyInUse = "idempotency-key-in-use"
+        case keyReused = "idempotency-key-reused"
+        case refused
+        case badData = "bad-data"
+        case retry
+        case unavailable
+        case unknownOutcome = "unknown-outcome"
+        case queryTimeout = "query-timeout"
+        case database
+        case storageFull = "storage-full"
+        case internalError = "internal-error"
+        case other
+
+        var title: String {
+            switch self {
+            case .badRequest: "Invalid request"
+            case .unauthorized: "A bearer token is needed"
+            case .forbidden: "Permission denied"
+            case .notFound: "Not found"
+            case .methodNotAllowed: "Method not allowed"
+            case .tooLarge: "The body is too large"
+            case .tooManyRequests: "Too many requests"
+            case .unsupportedMediaType: "The body must be JSON"
+            case .conflict: "Conflict with existing data"
+            case .unexpectedRows: "Unexpected number of affected rows"
+            case .keyInUse: "The same request is in progress"
+            case .keyReused: "The idempotency key belongs to another request"
+            case .refused: "Not possible in the cluster's current state"
+            case .badData: "The data does not fit the table"
+            case .retry: "Not executed; try again"
+            case .unavailable: "Temporarily unavailable"
+            case .unknownOutcome: "Unknown outcome"
+            case .queryTimeout: "The query took too long"
+            case .database: "MariaDB failed"
+            case .storageFull: "MariaDB has no space left"
+            case .internalError: "The agent failed"
+            case .other: "The request failed"
+            }
+        }
+    }
+
+    var kind: Kind
+    var title: String
+    var status: Int
+    /// The error message for the client: what happened and what to do about it.
+    var detail: String
+    var errno: UInt32?
+    var sqlState: String?
+    /// The primary key assigned to an insert whose outcome is unknown.
+    var id: RowID?
+    /// The zero-based index of the transaction's operation that failed.
+    var operation: Int?
+    /// The value of the `Retry-After` header.
+    var retryAfterSeconds: Int?
+
+    init(_ kind: Kind, status: Int, _ detail: String, id: RowID? = nil, retryAfterSeconds: Int? = nil) {
+        self.kind = kind
+        self.title = kind.title
+        self.status = status
+        self.detail = detail
+        self.id = id
+        self.retryAfterSeconds = retryAfterSeconds
+    }
+
+    enum CodingKeys: String, CodingKey {
+        case kind = "type"
+        case title, status, detail, errno, id, operation
+        case sqlState = "sqlstate"
+        case retryAfterSeconds = "retry_after_seconds"
+    }
+}
+
+extension Problem.Kind {
+    private static let prefix = "urn:wolfscale:problem:"
+
+    var urn: String { Self.prefix + rawValue }
+
+    init(from decoder: any Decoder) throws {
+        self = Self(rawValue: String(try String(from: decoder).dropFirst(Self.prefix.count))) ?? .other
+    }
+
+    func encode(to encoder: any Encoder) throws { try urn.encode(to: encoder) }
+}
+
+extension Problem {
+    static func badRequest(_ detail: String) -> Problem { Problem(.badRequest, status: 400, detail) }
+
+    static func unavailable(_ detail: String, retryAfterSeconds: Int) -> Problem {
+        Problem(.unavailable, status: 503, detail, retryAfterSeconds: max(1, retryAfterSeconds))
+    }
+
+    var response: Response {
+        var headers: HTTPFields = [.contentType: "application/problem+json"]
+        if let retryAfterSeconds { headers[.retryAfter] = String(retryAfterSeconds) }
+        if status == 401 { headers[.wwwAuthenticate] = "Bearer realm=\"wolfscale\"" }
+        return APIResponse.json(self, status: HTTPResponse.Status(code: status), headers: headers)
+    }
+}
+
+enum APIResponse {
+    /// A JSON response with sorted keys, so that responses are easy to read and compare.
+    static func json(
+        _ value: some Encodable, status: HTTPResponse.Status = .ok, headers: HTTPFields = [:]
+    ) -> Response {
+        var headers = headers
+        if headers[.contentType] == nil { headers[.contentType] = "application/json" }
+        headers[.cacheControl] = "no-store"
+        do {
+            let data = try JSONEncoder.sorted.encode(value)
+            return Response(status: status, headers: headers, body: ResponseBody(byteBuffer: ByteBuffer(bytes: data)))
+        } catch {
+            // Only a NaN in the value can make the encoding fail.
+            return Response(status: .internalServerError)
+        }
+    }
+}
+
+extension Response {
+    /// Runs a handler, and reports the status code of its response or of the error that it throws.
+    static func observingStatus(of handler: () async throws -> Response, onStatus: (Int) -> Void) async throws
+        -> Response
+    {
+        do {
+            let response = try await handler()
+            onStatus(response.status.code)
+            return response
+        } catch {
+            onStatus((error as? Problem)?.status ?? (error as? any HTTPResponseError)?.status.code ?? 500)
+            throw error
+        }
+    }
+}

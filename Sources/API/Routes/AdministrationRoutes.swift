@@ -1,0 +1,179 @@
+import APIModel
+import Foundation
+import Hummingbird
+import NIOCore
+
+/// The routes that call ``ClusterAdministration``: membership, switchover, backups, imports, the bridge and orphans.
+struct AdministrationRoutes {
+    let administration: any ClusterAdministration
+    let intake: RequestIntake
+    /// How long a forwarded administrative request may take on the leader.
+    private let timeout = Duration.seconds(60)
+
+    func add(to router: RouterGroup<APIContext>) {
+        router.post("/cluster/members", use: handler(needsBody: true, addMember))
+        router.delete("/cluster/members/{id}") { request, context in
+            let id = try context.parameters.require("id")
+            return try await respond(to: request) { (_: EmptyBody) in try await administration.removeMember(id: id) }
+        }
+        router.post("/cluster/members/{id}/role") { request, context in
+            let id = try context.parameters.require("id")
+            return try await respond(to: request, needsBody: true) { try await administration.changeRole(id: id, $0) }
+        }
+        router.post("/cluster/members/{id}/rebuild") { request, context in
+            let id = try context.parameters.require("id")
+            return try await respond(to: request) { try await rebuild(id: id, $0) }
+        }
+        router.post("/cluster/restart-database", use: handler(withoutBody: administration.restartDatabase))
+        router.post("/cluster/trust-database", use: handler(withoutBody: administration.trustDatabase))
+        router.post("/cluster/pause", use: handler(needsBody: true, pause))
+        router.post("/cluster/recover", use: handler(administration.recover))
+        router.post("/cluster/verify", use: handler(administration.verify))
+        router.delete("/cluster/verify", use: handler(withoutBody: administration.stopVerification))
+        router.post("/cluster/import", use: handler(needsBody: true, administration.importData))
+        router.post("/cluster/restore-account", use: handler(needsBody: true, administration.makeRestoreAccount))
+        router.post("/cluster/switchover", use: handler(administration.switchover))
+        router.post("/certificate/renew", use: handler(administration.renewCertificate))
+        router.post("/backup", use: handler(withoutBody: administration.backUp))
+        router.get("/bridge/conflict", use: handler(withoutBody: administration.bridgeConflict))
+        router.post("/bridge/reload", use: handler(administration.reloadSite))
+        router.post("/bridge/retry", use: handler(administration.retryBridge))
+        addOrphans(to: router)
+    }
+
+    /// Registers the routes that only report a job's progress, and so need no admin role.
+    func addStatus(to router: RouterGroup<APIContext>) {
+        router.get("/bridge/reload", use: handler(withoutBody: administration.siteReload))
+        router.get("/cluster/import", use: handler(withoutBody: importStatus))
+    }
+
+    /// Registers `/orphans`. The responses contain row data, so even reading them needs the admin role.
+    private func addOrphans(to router: RouterGroup<APIContext>) {
+        @Sendable func export(_ context: APIContext) throws -> String {
+            let name = try context.parameters.require("name")
+            return name.removingPercentEncoding ?? name
+        }
+        router.get("/orphans", use: handler(withoutBody: administration.orphanExports))
+        router.get("/orphans/{name}") { request, context in
+            guard let first = Int(request.uri.queryParameters["from"] ?? "0"), first >= 0 else {
+                throw Problem.badRequest("The parameter 'from' must be a whole number, 0 or more.")
+            }
+            return try await respond(to: request) { (_: EmptyBody) in
+                try await administration.orphans(in: export(context), from: first)
+            }
+        }
+        router.post("/orphans/{name}/apply") { request, context in
+            try await respond(to: request) { try await administration.applyOrphans(in: export(context), $0) }
+        }
+        router.post("/orphans/{name}/discard") { request, context in
+            try await respond(to: request) { try await administration.discardOrphans(in: export(context), $0) }
+        }
+    }
+
+    private func addMember(_ request: MemberAddition) async throws -> MembershipChange {
+        guard !request.id.isEmpty, !request.address.isEmpty else {
+            throw Problem.badRequest("The fields 'id' and 'address' must not be empty.")
+        }
+        return try await administration.addMember(request)
+    }
+
+    private func rebuild(id: String, _ request: RebuildRequest) async throws -> MemberStatus {
+        guard request.rateMB.map({ $0 > 0 && $0 < 1e6 }) ?? true else {
+            throw Problem.badRequest("The field 'rate_mb' must be a number above 0.")
+        }
+        return try await administration.rebuild(id: id, request)
+    }
+
+    private func pause(_ request: PauseRequest) async throws -> PauseResult {
+        guard (0...7 * 86_400).contains(request.seconds) else {
+            throw Problem.badRequest("The field 'seconds' must be from 0 to 604800.")
+        }
+        return try await administration.pause(request)
+    }
+
+    private func importStatus() async throws -> ImportStatus {
+        try await administration.importData(ImportRequest(.status))
+    }
+
+    // MARK: Decoding and forwarding
+
+    private struct EmptyBody: Decodable {}
+    private typealias RouteHandler = @Sendable (Request, APIContext) async throws -> Response
+
+    private func handler<Body: Decodable & Sendable>(
+        needsBody: Bool = false, _ operation: @escaping @Sendable (Body) async throws -> some Encodable & Sendable
+    ) -> RouteHandler {
+        { request, _ in try await respond(to: request, needsBody: needsBody, operation) }
+    }
+
+    private func handler(
+        withoutBody operation: @escaping @Sendable () async throws -> some Encodable & Sendable
+    ) -> RouteHandler {
+        handler { (_: EmptyBody) in try await operation() }
+    }
+
+    /// Runs `operation` with the decoded body, or forwards the request if it needs the leader. An empty body counts as `{}`.
+    private func respond<Body: Decodable>(
+        to request: Request, needsBody: Bool = false, _ operation: (Body) async throws -> some Encodable
+    ) async throws -> Response {
+        try await intake.receive(request, needsBody: needsBody) { body in
+            do {
+                return APIResponse.json(try await operation(decode(Body.self, body)))
+            } catch let error as AdministrationError {
+                guard case .notLeader(let target?) = error else { throw Problem(error) }
+                return try await forward(request, body: body, to: target)
+            }
+        }
+    }
+
+    private func forward(
+        _ request: Request, body: ByteBuffer, to target: ForwardTarget
+    ) async throws(Problem) -> Response {
+        do {
+            return try await intake.forwarder.forward(request, body: body, to: target, timeout: timeout)
+        } catch {
+            guard error.kind == .unknownOutcome else { throw error }
+            // The forwarder's message advises checking a row, which does not apply to administration.
+            throw Problem(
+                AdministrationError.timedOut(reason: "The request was sent to the leader, which did not answer."))
+        }
+    }
+
+    private func decode<Body: Decodable>(_ type: Body.Type, _ body: ByteBuffer) throws(Problem) -> Body {
+        let data = body.readableBytes == 0 ? Data("{}".utf8) : Data(body.readableBytesView)
+        do {
+            return try JSONDecoder().decode(type, from: data)
+        } catch let error as DecodingError {
+            throw .badRequest(AdministrationRoutes.text(error))
+        } catch {
+            throw .badRequest("The body is not JSON: \(error).")
+        }
+    }
+
+    private static func text(_ error: DecodingError) -> String {
+        switch error {
+        case .keyNotFound(let key, _): "The field '\(key.stringValue)' is missing."
+        case .typeMismatch(_, let context), .valueNotFound(_, let context), .dataCorrupted(let context):
+            context.codingPath.isEmpty
+                ? "The body is invalid: \(context.debugDescription)"
+                : "The field '\(context.codingPath.map(\.stringValue).joined(separator: "."))': \(context.debugDescription)"
+        @unknown default: "The body is invalid."
+        }
+    }
+}
+
+extension Problem {
+    init(_ error: AdministrationError) {
+        switch error {
+        case .notLeader:
+            self = .unavailable("No leader is known, or its API is switched off.", retryAfterSeconds: 2)
+        case .invalid(let reason): self = .badRequest(reason)
+        case .notFound(let reason): self = Problem(.notFound, status: 404, reason)
+        case .refused(let reason): self = Problem(.refused, status: 409, reason)
+        case .unavailable(let reason, let seconds): self = .unavailable(reason, retryAfterSeconds: seconds)
+        case .timedOut(let reason):
+            self = Problem(
+                .unknownOutcome, status: 504, "\(reason) It may still take effect: see GET /cluster and GET /events.")
+        }
+    }
+}

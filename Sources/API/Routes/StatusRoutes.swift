@@ -1,0 +1,88 @@
+import APIModel
+import HTTPTypes
+import Hummingbird
+
+/// The node and cluster status routes: `GET /status`, `/cluster`, `/cluster/nodes`, `/cluster/route` and `/events`.
+struct StatusRoutes {
+    static let eventsMax = 1000
+
+    let cluster: any ClusterInformation
+
+    func add(to router: RouterGroup<APIContext>) {
+        router.get("/status") { _, _ in APIResponse.json(await cluster.status()) }
+        router.get("/cluster") { _, _ in APIResponse.json(await cluster.cluster()) }
+        router.get("/cluster/nodes") { _, _ in APIResponse.json(await cluster.cluster().members) }
+        router.get("/cluster/route") { request, _ in
+            let query = request.uri.queryParameters
+            if let proxy = query["proxy"].flatMap({ UInt32($0) }) {
+                await cluster.proxyPolled(proxy, drained: query["drained"].flatMap { UInt32($0) } ?? 0)
+            }
+            guard let route = await cluster.route() else {
+                throw Problem(.notFound, status: 404, "This node has no routing information for proxies.")
+            }
+            return APIResponse.json(route)
+        }
+        router.get("/events") { request, _ in
+            var limit = 100
+            if let text = request.uri.queryParameters["limit"] {
+                guard let number = Int(text), number > 0 else {
+                    throw Problem.badRequest("limit must be a whole number above 0, not '\(text)'.")
+                }
+                limit = min(number, StatusRoutes.eventsMax)
+            }
+            return APIResponse.json(await cluster.events(limit: limit))
+        }
+    }
+}
+
+/// `GET /health` and `GET /health/galera`. They need no token, so that load balancers can use them. The reason for a
+/// failure is shown only to callers who may read the status.
+struct HealthRoutes {
+    let cluster: any ClusterInformation
+    let policy: AccessPolicy
+
+    func add(to router: Router<APIContext>) {
+        router.get("/health") { request, context in
+            Self.response(await cluster.health(), showsReason: await policy.mayRead(request, context))
+        }
+        // Checks all Galera nodes, or the one in `?endpoint=host:port`. Responds 200 if any checked node is healthy.
+        router.get("/health/galera") { request, context in
+            let wanted = request.uri.queryParameters["endpoint"].map { String($0) }
+            var endpoints = await cluster.galeraEndpoints()
+            if let wanted { endpoints.removeAll { $0.endpoint != wanted } }
+            if endpoints.isEmpty {
+                throw Problem(
+                    .notFound, status: 404,
+                    wanted.map { "No Galera endpoint \($0) is configured." }
+                        ?? "This node bridges no Galera cluster.")
+            }
+            if await !policy.mayRead(request, context) {
+                for index in endpoints.indices { endpoints[index].reason = nil }
+            }
+            let isHealthy = endpoints.contains(where: \.healthy)
+            return APIResponse.json(endpoints, status: isHealthy ? .ok : .serviceUnavailable)
+        }
+    }
+
+    static func response(_ health: Health, showsReason: Bool) -> Response {
+        switch health {
+        case .ok: return APIResponse.json(HealthResponse(status: "ok"))
+        case .failing(let reason):
+            let response = HealthResponse(status: "failing", reason: showsReason ? reason : nil)
+            return APIResponse.json(response, status: .serviceUnavailable)
+        }
+    }
+}
+
+extension AccessPolicy {
+    func mayRead(_ request: Request, _ context: APIContext) async -> Bool {
+        var context = context
+        await context.identifyCaller(of: request)
+        return refusal(.read, peer: context.peer, authority: request.head.authority, headers: request.headers) == nil
+    }
+}
+
+private struct HealthResponse: Encodable {
+    var status: String
+    var reason: String?
+}

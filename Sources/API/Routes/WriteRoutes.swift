@@ -1,0 +1,85 @@
+import Hummingbird
+
+/// `POST /write/insert`, `/write/update`, `/write/delete`, `/write/ddl` and `/write/transaction`. The leader executes
+/// them, and other nodes forward them to it.
+struct WriteRoutes {
+    let cluster: any ClusterInformation
+    let intake: RequestIntake
+    let executor: WriteExecutor
+
+    func add(to router: RouterGroup<APIContext>) {
+        for form in WriteRequest.WriteKind.allCases {
+            router.post("/write/\(form.rawValue)") { request, _ in
+                try await intake.receive(request, needsBody: true) { body in
+                    try await write(form, request, body)
+                }
+            }
+        }
+    }
+
+    private func write(_ form: WriteRequest.WriteKind, _ request: Request, _ body: ByteBuffer) async throws -> Response
+    {
+        if let key = request.headers[.idempotencyKey] { _ = try IdempotentRequest.key(key) }
+        let integers = try BigIntegerEncoding(request) ?? .number
+        switch await cluster.writeRoute() {
+        case .local(let pool):
+            let json = try JSONValue(body: Array(buffer: body))
+            let write = try WriteRequest(form, body: json)
+            let key = try IdempotentRequest(request.headers, path: request.uri.path, body: json)
+            return WriteRoutes.response(try await executor.execute(write, key: key, on: pool), integers)
+        case .forward(let target):
+            return try await intake.forwarder.forward(request, body: body, to: target, timeout: executor.timeout)
+        case .unavailable(let reason, let retryAfterSeconds):
+            throw Problem.unavailable("\(reason) Nothing was executed.", retryAfterSeconds: retryAfterSeconds)
+        }
+    }
+
+    private static func response(_ reply: AnyWriteResponse, _ integers: BigIntegerEncoding) -> Response {
+        switch reply {
+        case .single(var response):
+            if integers == .string { response.id = response.id?.asText }
+            return APIResponse.json(response, headers: headers(response.replayed))
+        case .transaction(var response):
+            if integers == .string {
+                for index in response.results.indices {
+                    response.results[index].id = response.results[index].id?.asText
+                }
+            }
+            return APIResponse.json(response, headers: headers(response.replayed))
+        }
+    }
+
+    private static func headers(_ replayed: Bool?) -> HTTPFields {
+        replayed == true ? [.idempotentReplayed: "true"] : [:]
+    }
+}
+
+/// `POST /ids?count=N` generates Snowflake IDs on any node. The embedded node number makes them unique in the cluster.
+struct SnowflakeIDRoutes {
+    static let countMax = 10_000
+
+    let cluster: any ClusterInformation
+
+    func add(to router: RouterGroup<APIContext>) {
+        router.post("/ids") { request, _ in
+            let text = request.uri.queryParameters["count"].map { String($0) } ?? "1"
+            guard let count = Int(text), (1...SnowflakeIDRoutes.countMax).contains(count) else {
+                throw Problem.badRequest(
+                    "count must be a whole number from 1 to \(SnowflakeIDRoutes.countMax), not '\(text.prefix(40))'.")
+            }
+            let integers = try BigIntegerEncoding(request) ?? .number
+            let ids: [UInt64]
+            do {
+                ids = try await cluster.nextIDs(count)
+            } catch {
+                throw Problem.unavailable("No identifiers could be made: \(error)", retryAfterSeconds: 1)
+            }
+            switch integers {
+            case .number: return APIResponse.json(GeneratedIDs(ids: ids))
+            case .string: return APIResponse.json(GeneratedIDs(ids: ids.map { String($0) }))
+            }
+        }
+    }
+
+    private struct GeneratedIDs<ID: Encodable>: Encodable { var ids: [ID] }
+}

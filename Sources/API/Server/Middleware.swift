@@ -1,0 +1,111 @@
+import HTTPTypes
+import Hummingbird
+import Logging
+import Synchronization
+
+/// Gives each request an `X-Request-Id`, the client's own if it is valid. The ID appears in this node's log, in the
+/// leader's if the request is forwarded, and in the response.
+struct RequestIDMiddleware: RouterMiddleware {
+    static func isValid(_ id: String) -> Bool { id.isShortName(punctuation: "-_.:") }
+
+    func handle(
+        _ request: Request, context: APIContext, next: (Request, APIContext) async throws -> Response
+    ) async throws -> Response {
+        var context = context
+        let id = request.headers[.requestID].flatMap { Self.isValid($0) ? $0 : nil } ?? Hexadecimal.randomID()
+        var head = request.head
+        head.headerFields[.requestID] = id
+        context.logger[metadataKey: "request_id"] = "\(id)"
+        // Drop Hummingbird's own request ID, so that log lines carry only one.
+        context.logger[metadataKey: "hb.request.id"] = nil
+        var response = try await next(Request(head: head, body: request.body), context)
+        response.headers[.requestID] = id
+        return response
+    }
+}
+
+/// Converts every thrown error, including Hummingbird's own, into an RFC 9457 response.
+struct ProblemMiddleware: RouterMiddleware {
+    let allowed: AllowedMethods
+
+    func handle(
+        _ request: Request, context: APIContext, next: (Request, APIContext) async throws -> Response
+    ) async throws -> Response {
+        do {
+            return try await next(request, context)
+        } catch let problem as Problem {
+            return problem.response
+        } catch let error as any HTTPResponseError {
+            return problem(error, request)
+        } catch {
+            context.logger.error("\(request.method) \(request.uri.path) failed", metadata: ["error": "\(error)"])
+            return Problem(.internalError, status: 500, "\(error)").response
+        }
+    }
+
+    private func problem(_ error: any HTTPResponseError, _ request: Request) -> Response {
+        let code = error.status.code
+        let reason = (error as? HTTPError)?.body
+        switch code {
+        case 404:
+            let methods = allowed.methods(for: request.uri.path)
+            guard methods.isEmpty else { return Problem.methodNotAllowed(request, methods) }
+            return Problem(.notFound, status: 404, "There is no \(request.method) \(request.uri.path).").response
+        case 413:
+            return Problem(.tooLarge, status: 413, reason ?? "The body is too large.").response
+        case 400..<500:
+            return Problem(.badRequest, status: code, reason ?? error.status.reasonPhrase).response
+        default:
+            return Problem(.internalError, status: code, reason ?? error.status.reasonPhrase).response
+        }
+    }
+}
+
+extension Problem {
+    fileprivate static func methodNotAllowed(_ request: Request, _ methods: [String]) -> Response {
+        let all = methods.joined(separator: ", ")
+        let detail = "There is no \(request.method) \(request.uri.path); the allowed methods are \(all)."
+        var response = Problem(.methodNotAllowed, status: 405, detail).response
+        response.headers[.allow] = all
+        return response
+    }
+}
+
+/// The HTTP methods that each path supports, to tell 405 Method Not Allowed from 404 Not Found.
+final class AllowedMethods: Sendable {
+    private struct RoutePattern {
+        /// The path's segments. A parameter such as `{id}` is nil and matches any segment.
+        var segments: [String?]
+        var methods: Set<String>
+    }
+
+    private let routes = Mutex<[RoutePattern]>([])
+
+    /// Records the router's routes. Call this after all routes have been added.
+    func record(from router: Router<APIContext>) {
+        var methods: [String: Set<String>] = [:]
+        for route in router.routes {
+            methods["\(route.path)", default: []].insert(route.method.rawValue)
+            // The router generates HEAD routes only later, when its responder is built.
+            if route.method == .get { methods["\(route.path)", default: []].insert("HEAD") }
+        }
+        let patterns = methods.map { path, methods in
+            RoutePattern(segments: Self.segments(path).map { $0.hasPrefix("{") ? nil : $0 }, methods: methods)
+        }
+        routes.withLock { $0 = patterns }
+    }
+
+    /// - Returns: The path's HTTP methods, sorted; empty if no route has this path.
+    func methods(for path: String) -> [String] {
+        let segments = Self.segments(path)
+        let found = routes.withLock { routes in
+            routes.filter { pattern in
+                pattern.segments.count == segments.count
+                    && zip(pattern.segments, segments).allSatisfy { $0 == nil || $0 == $1 }
+            }
+        }
+        return Set(found.flatMap(\.methods)).sorted()
+    }
+
+    private static func segments(_ path: String) -> [String] { path.split(separator: "/").map(String.init) }
+}

@@ -1,0 +1,61 @@
+import APIModel
+import ClusterCore
+
+/// The response to a single insert, update, delete or DDL statement.
+struct WriteResponse: Sendable, Hashable, Codable {
+    /// The write's position in the replicated log; null if it changed nothing or its LSN is unavailable.
+    @OrNull var lsn: LSN?
+    /// The write's GTID; null if it changed nothing.
+    @OrNull var gtid: String?
+    /// The inserted row's primary key: a generated Snowflake ID, the client's value, or the AUTO_INCREMENT value.
+    @OrNull var id: RowID?
+    var affectedRows: UInt64
+    /// True if an earlier request with the same idempotency key did the write, otherwise omitted. `gtid` is then a
+    /// position that includes the write.
+    var replayed: Bool?
+
+    enum CodingKeys: String, CodingKey {
+        case lsn, gtid, id, replayed
+        case affectedRows = "affected_rows"
+    }
+}
+
+extension WriteResponse {
+    /// Converts the response of a transaction that has a single operation.
+    init(_ response: TransactionResponse) {
+        let result = response.results.first
+        self.init(
+            lsn: response.lsn, gtid: response.gtid, id: result?.id, affectedRows: result?.affectedRows ?? 0,
+            replayed: response.replayed)
+    }
+}
+
+/// The response body of any write route.
+enum AnyWriteResponse: Sendable {
+    case single(WriteResponse)
+    case transaction(TransactionResponse)
+}
+
+/// The result of one operation in a transaction.
+struct OperationResult: Sendable, Hashable, Codable {
+    var affectedRows: UInt64
+    /// The inserted row's primary key, as in ``WriteResponse/id``.
+    @OrNull var id: RowID?
+
+    enum CodingKeys: String, CodingKey {
+        case id
+        case affectedRows = "affected_rows"
+    }
+}
+
+/// The response of `POST /write/transaction`.
+struct TransactionResponse: Sendable, Hashable, Codable {
+    /// The transaction's LSN and GTID, null in the same cases as in ``WriteResponse``.
+    @OrNull var lsn: LSN?
+    @OrNull var gtid: String?
+    /// One result per operation, in request order.
+    var results: [OperationResult]
+    /// True if an earlier request with the same idempotency key ran the transaction. `gtid` is then a position that
+    /// includes it.
+    var replayed: Bool?
+}
