@@ -21,6 +21,12 @@ import Testing
         }
     }
 
+    @Test("A backtick in a name is doubled, even before a combining mark")
+    func quoting() {
+        #expect(SQLSession.quoted("a`b") == "`a``b`")
+        #expect(SQLSession.quoted("a`\u{301}b") == "`a``\u{301}b`")
+    }
+
     @Test("Bound values keep their types")
     func types() async throws {
         try await withSession(SharedServer.schema("client_types")) { session throws(SQLError) in

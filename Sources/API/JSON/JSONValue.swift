@@ -65,7 +65,7 @@ enum JSONValue: Sendable, Hashable {
         }
     }
 
-    static func write(_ string: String, to text: inout String) {
+    private static func write(_ string: String, to text: inout String) {
         text += "\""
         for scalar in string.unicodeScalars {
             switch scalar {

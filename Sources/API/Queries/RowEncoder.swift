@@ -113,18 +113,16 @@ struct RowEncoder {
 
     /// Writes a JSON string. Invalid UTF-8 is replaced, though the server sends none in utf8mb4.
     private static func string(_ source: UnsafeRawBufferPointer, to bytes: inout ByteBuffer) {
-        bytes.writeInteger(UInt8(ascii: "\""))
         let needsEscaping = source.contains {
             $0 < 0x20 || $0 >= 0x80 || $0 == UInt8(ascii: "\"") || $0 == UInt8(ascii: "\\")
         }
         if needsEscaping {
-            var text = ""
-            JSONValue.write(String(decoding: source, as: UTF8.self), to: &text)
-            bytes.writeString(String(text.dropFirst().dropLast()))
+            bytes.writeString(JSONValue.string(String(decoding: source, as: UTF8.self)).text)
         } else {
+            bytes.writeInteger(UInt8(ascii: "\""))
             bytes.writeBytes(source)
+            bytes.writeInteger(UInt8(ascii: "\""))
         }
-        bytes.writeInteger(UInt8(ascii: "\""))
     }
 }
 

@@ -62,7 +62,9 @@ public final class SQLSession: @unchecked Sendable {
 
     /// Quotes the name of a table, column or account with backticks.
     public static func quoted(_ name: some StringProtocol) -> String {
-        "`" + name.split(separator: "`", omittingEmptySubsequences: false).joined(separator: "``") + "`"
+        // Split bytes, not characters: a backtick followed by a combining mark is a different `Character`.
+        let parts = name.utf8.split(separator: UInt8(ascii: "`"), omittingEmptySubsequences: false)
+        return "`" + parts.map { String(decoding: $0, as: UTF8.self) }.joined(separator: "``") + "`"
     }
 
     /// Makes `text` safe between single quotes, for this session's character set and SQL mode.
