@@ -1,21 +1,22 @@
 import CMariaDB
+import Glibc
 import Synchronization
 
-/// One login at a MariaDB server, through libmariadb. Every call blocks its thread: never call it from a Swift task; use
-/// ``SQLRunner`` or ``SQLPool``, which have threads of their own.
+/// A connection to a MariaDB server through libmariadb. Every call blocks its thread, so never use it from a Swift
+/// task: use ``SQLRunner`` or ``SQLPool``, which have their own threads.
 ///
-/// Unchecked: a session has one owner at a time, and its owner hands it on only between calls (the pool does so under a
-/// lock). Only ``interrupt()`` may be called from any thread.
+/// Unchecked: a session has one owner at a time and changes owner only between calls (the pool does so under a lock).
+/// Only ``interrupt()`` may be called from any thread.
 public final class SQLSession: @unchecked Sendable {
     public let configuration: SQLConfiguration
-    /// Nil once closed.
+    /// libmariadb's connection handle; nil once the session is closed.
     private(set) var handle: UnsafeMutablePointer<MYSQL>?
     private let socket: SessionSocket
     public let openedAt = ContinuousClock.now
     /// Set by an error after which the connection cannot be used.
     public internal(set) var isLost = false
 
-    /// Whatever the server's defaults are, a statement commits by itself.
+    /// Enables plain autocommit, regardless of the server's defaults.
     private static let autocommit = "SET SESSION completion_type = 'NO_CHAIN', autocommit = 1"
 
     /// Connects, logs in and runs the initial statements.
@@ -39,14 +40,14 @@ public final class SQLSession: @unchecked Sendable {
 
     deinit { close() }
 
-    /// The server's number for this connection, as in SHOW PROCESSLIST; 0 once closed.
+    /// The connection ID, as in SHOW PROCESSLIST; 0 once the session is closed.
     public var threadID: UInt { handle.map { mysql_thread_id($0) } ?? 0 }
 
-    /// The server's version as it gave it in its greeting.
+    /// The version string from the server's handshake.
     public var serverVersion: String { handle.map { String(cString: mysql_get_server_info($0)) } ?? "" }
 
     /// Whether the next statement can be tried: open, never lost, and the server has not hung up. Costs one system call.
-    public var isUsable: Bool { handle != nil && !isLost && socket.isQuiet }
+    public var isUsable: Bool { handle != nil && !isLost && socket.isAlive }
 
     /// Whether a transaction is open.
     public var isInTransaction: Bool {
@@ -59,32 +60,33 @@ public final class SQLSession: @unchecked Sendable {
         guard mysql_ping(handle) == 0 else { throw failure(of: handle, since: began) }
     }
 
-    /// The name of a table, column or account between backquotes.
+    /// Quotes the name of a table, column or account with backticks.
     public static func quoted(_ name: some StringProtocol) -> String {
-        "`" + name.split(separator: "`", omittingEmptySubsequences: false).joined(separator: "``") + "`"
+        // Split bytes, not characters: a backtick followed by a combining mark is a different `Character`.
+        let parts = name.utf8.split(separator: UInt8(ascii: "`"), omittingEmptySubsequences: false)
+        return "`" + parts.map { String(decoding: $0, as: UTF8.self) }.joined(separator: "``") + "`"
     }
 
     /// Makes `text` safe between single quotes, for this session's character set and SQL mode.
     public func escape(_ text: String) throws(SQLError) -> String {
         let handle = try openHandle()
-        var source = text
-        return source.withUTF8 { utf8 in
-            String(unsafeUninitializedCapacity: utf8.count * 2 + 1) { target in
-                guard let base = utf8.baseAddress, let start = target.baseAddress else { return 0 }
-                return start.withMemoryRebound(to: CChar.self, capacity: target.count) { output in
-                    base.withMemoryRebound(to: CChar.self, capacity: utf8.count) { input in
-                        Int(mysql_real_escape_string(handle, output, input, UInt(utf8.count)))
-                    }
-                }
-            }
+        let count = text.utf8.count
+        return String(unsafeUninitializedCapacity: count * 2 + 1) { output in
+            text.withCString { Int(mysql_real_escape_string(handle, output.baseAddress, $0, UInt(count))) }
         }
     }
 
-    /// Cuts the connection, from any thread: a call that waits for the server returns at once with ``SQLError/Kind/lost``.
-    /// The server is not asked to stop: a commit that waits for its quorum goes on waiting (a KILL would let it through).
-    public func interrupt() { socket.cut() }
+    /// Shuts the socket down, from any thread. A blocked call returns at once with ``SQLError/Kind/lost``. The
+    /// statement is not killed, because a KILL would release a commit that waits for the quorum.
+    public func interrupt() { socket.shutDown() }
 
-    /// Says goodbye and closes; may be called twice.
+    /// Disconnects the session and marks it as lost, so that no pool reuses it.
+    public func discard() {
+        isLost = true
+        interrupt()
+    }
+
+    /// Sends COM_QUIT and closes the connection. Idempotent.
     public func close() {
         guard let open = handle else { return }
         handle = nil
@@ -92,7 +94,7 @@ public final class SQLSession: @unchecked Sendable {
         socket.close()
     }
 
-    /// What the last answer says of tracked system variables; they come in pairs of a name and a value.
+    /// The tracked system variables in the last OK packet. libmariadb returns names and values alternately.
     func trackedVariables(of handle: UnsafeMutablePointer<MYSQL>) -> [String: String] {
         guard handle.pointee.server_status & UInt32(SERVER_SESSION_STATE_CHANGED) != 0 else { return [:] }
         var variables: [String: String] = [:]
@@ -133,7 +135,7 @@ public final class SQLSession: @unchecked Sendable {
         return error
     }
 
-    /// Errors of libmariadb that mean a broken connection, and the server's own farewells.
+    /// Classifies an error number. Both libmariadb and the server have errors that mean a lost connection.
     private static func kind(of errno: UInt32, after elapsed: Duration, readTimeout: Duration?) -> SQLError.Kind {
         switch Int32(errno) {
         case CR_SERVER_GONE_ERROR, CR_SERVER_LOST, CR_SERVER_LOST_EXTENDED:
@@ -157,18 +159,10 @@ enum ClientLibrary {
     }
 }
 
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#elseif canImport(Darwin)
-    import Darwin
-#endif
-
 /// A second descriptor of a session's socket. libmariadb closes its own whenever it likes; through this one any thread may
 /// cut the connection without hitting a descriptor that has been reused.
 final class SessionSocket: Sendable {
-    /// -1 once closed.
+    /// The duplicated file descriptor; -1 once closed.
     private let descriptor: Mutex<Int32>
 
     init(duplicating original: Int32) { descriptor = Mutex(dup(original)) }
@@ -176,14 +170,15 @@ final class SessionSocket: Sendable {
     deinit { close() }
 
     /// Makes every read and write on the connection fail at once. The server is not told to stop what it is doing.
-    func cut() {
+    func shutDown() {
         descriptor.withLock { descriptor in
             if descriptor >= 0 { _ = shutdown(descriptor, Int32(SHUT_RDWR)) }
         }
     }
 
-    /// Whether an idle connection still stands: the server says nothing unasked, so anything to read is a farewell.
-    var isQuiet: Bool {
+    /// Whether an idle connection is still alive. The server sends nothing unsolicited, so readable data means a
+    /// disconnect.
+    var isAlive: Bool {
         descriptor.withLock { descriptor in
             guard descriptor >= 0 else { return false }
             var byte: UInt8 = 0
@@ -194,10 +189,72 @@ final class SessionSocket: Sendable {
 
     func close() {
         descriptor.withLock { descriptor in
-            if descriptor >= 0 { _ = systemClose(descriptor) }
+            if descriptor >= 0 { _ = Glibc.close(descriptor) }
             descriptor = -1
         }
     }
 }
 
-private func systemClose(_ descriptor: Int32) -> Int32 { close(descriptor) }
+extension SQLSession {
+    static func connect(_ configuration: SQLConfiguration) throws(SQLError) -> UnsafeMutablePointer<MYSQL> {
+        guard let handle = mysql_init(nil) else {
+            throw SQLError(kind: .client, message: "libmariadb has no memory for a connection")
+        }
+        setOptions(of: handle, configuration)
+        let connected: UnsafeMutablePointer<MYSQL>?
+        // CLIENT_MULTI_STATEMENTS stays off, so that composed SQL can never smuggle in a second statement.
+        let flags = UInt(CLIENT_MULTI_RESULTS)
+        switch configuration.address {
+        case .unix(let path):
+            connected = mysql_real_connect(
+                handle, "localhost", configuration.user, configuration.password, configuration.database, 0, path, flags)
+        case .tcp(let host, let port):
+            connected = mysql_real_connect(
+                handle, host, configuration.user, configuration.password, configuration.database,
+                UInt32(clamping: port), nil, flags)
+        }
+        guard connected != nil else {
+            let error = SQLError(
+                kind: .connect, errno: mysql_errno(handle), sqlState: String(cString: mysql_sqlstate(handle)),
+                message: "\(configuration.user)@\(configuration.address): " + String(cString: mysql_error(handle)))
+            mysql_close(handle)
+            throw error
+        }
+        // Unless it verifies the certificate, libmariadb falls back to plain text when the server offers no TLS.
+        guard configuration.tls == nil || mysql_get_ssl_cipher(handle) != nil else {
+            mysql_close(handle)
+            throw SQLError(
+                kind: .connect, errno: UInt32(CR_SSL_CONNECTION_ERROR),
+                message: "\(configuration.user)@\(configuration.address): TLS is required, but the server offers none; "
+                    + "give it the options ssl_cert and ssl_key")
+        }
+        return handle
+    }
+
+    private static func setOptions(of handle: UnsafeMutablePointer<MYSQL>, _ configuration: SQLConfiguration) {
+        func set(_ option: mysql_option, _ value: UInt32) {
+            withUnsafePointer(to: value) { _ = mysql_options(handle, option, $0) }
+        }
+        set(MYSQL_OPT_CONNECT_TIMEOUT, configuration.connectTimeout.secondsForClientLibrary)
+        if let timeout = configuration.readTimeout { set(MYSQL_OPT_READ_TIMEOUT, timeout.secondsForClientLibrary) }
+        set(MYSQL_OPT_LOCAL_INFILE, 0)
+        if let bytes = configuration.packetBytesMax {
+            withUnsafePointer(to: UInt(bytes)) { _ = mysql_options(handle, MYSQL_OPT_MAX_ALLOWED_PACKET, $0) }
+        }
+        _ = mysql_options(handle, MYSQL_SET_CHARSET_NAME, configuration.characterSet)
+        switch configuration.address {
+        case .unix: set(MYSQL_OPT_PROTOCOL, UInt32(MYSQL_PROTOCOL_SOCKET.rawValue))
+        case .tcp: set(MYSQL_OPT_PROTOCOL, UInt32(MYSQL_PROTOCOL_TCP.rawValue))
+        }
+        if let tls = configuration.tls {
+            setFlag(handle, MYSQL_OPT_SSL_ENFORCE, true)
+            setFlag(handle, MYSQL_OPT_SSL_VERIFY_SERVER_CERT, tls.verifiesServer)
+            if let authorities = tls.authorities { _ = mysql_options(handle, MYSQL_OPT_SSL_CA, authorities) }
+        }
+    }
+
+    /// Sets an option that libmariadb reads as one `my_bool` byte.
+    private static func setFlag(_ handle: UnsafeMutablePointer<MYSQL>, _ option: mysql_option, _ value: Bool) {
+        withUnsafePointer(to: UInt8(value ? 1 : 0)) { _ = mysql_options(handle, option, $0) }
+    }
+}

@@ -1,0 +1,119 @@
+import Glibc
+import HTTPTypes
+import Hummingbird
+import HummingbirdCore
+import Logging
+import NIOCore
+import NIOHTTPTypes
+import ServiceLifecycle
+import TLS
+
+/// Serves a router on the configured TCP address and Unix socket, for both ``HTTPAPI`` and ``StandaloneAPI``.
+struct APIListener: CustomStringConvertible {
+    let configuration: HTTPAPIConfiguration
+    let group: any EventLoopGroup
+    let logger: Logger
+    let onListening: @Sendable (_ port: Int) async -> Void
+
+    /// Only the listen address, so that logging the service reveals no secrets.
+    var description: String { "the HTTP API at \(configuration.host):\(configuration.port)" }
+
+    /// Builds a router whose routes all get request IDs, metrics and RFC 9457 error responses.
+    static func router(_ addRoutes: (Router<APIContext>, APIMetrics) -> Void) -> Router<APIContext> {
+        let router = Router(context: APIContext.self, options: .autoGenerateHeadEndpoints)
+        let metrics = APIMetrics()
+        let allowed = AllowedMethods()
+        router.add(middleware: RequestIDMiddleware())
+        router.add(middleware: metrics)
+        router.add(middleware: ProblemMiddleware(allowed: allowed))
+        addRoutes(router, metrics)
+        allowed.record(from: router)
+        return router
+    }
+
+    /// Serves `router`, and runs `services` alongside it, until graceful shutdown.
+    func run(_ router: Router<APIContext>, services: [any Service] = []) async throws {
+        defer { if let socket = configuration.socket { unlink(socket) } }
+        let responder = router.buildResponder()
+        var application = Application(
+            responder: responder, server: .api(configuration.security),
+            configuration: ApplicationConfiguration(
+                address: .hostname(configuration.host, port: configuration.port),
+                availableConnectionsDelegate: MaximumAvailableConnections(HTTPAPIConfiguration.connectionsMax)),
+            services: services,
+            onServerRunning: { await onListening($0.localAddress?.port ?? configuration.port) },
+            eventLoopGroupProvider: .shared(group), logger: logger)
+        if let socket = configuration.socket {
+            application.addServices(
+                Application(
+                    responder: responder, server: .api(nil),
+                    configuration: ApplicationConfiguration(address: .unixDomainSocket(path: socket)),
+                    eventLoopGroupProvider: .shared(group), logger: logger))
+        }
+        do { try await application.run() } catch let error as IOError {
+            throw HTTPAPIError.bind(configuration, error)
+        }
+    }
+}
+
+/// A failure to start the HTTP API's listener.
+public struct HTTPAPIError: Error, Sendable, CustomStringConvertible {
+    public let description: String
+
+    static func bind(_ configuration: HTTPAPIConfiguration, _ error: IOError) -> HTTPAPIError {
+        let address = "\(configuration.host):\(configuration.port)"
+        let reason =
+            switch error.errnoCode {
+            case EADDRINUSE: "another program listens there already"
+            case EADDRNOTAVAIL: "this machine does not have the address"
+            case EACCES: "the port needs more rights than the agent has"
+            default: error.description
+            }
+        return HTTPAPIError(description: "cannot listen on \(address): \(reason); change api.bind_address")
+    }
+}
+
+/// HTTP/1.1 over TLS. Each new connection uses the current certificate, so it can be replaced without a restart.
+struct HTTPSChannel: ServerChildChannel {
+    typealias Value = HTTP1Channel.Value
+
+    let plain: HTTP1Channel
+    let security: ServerCertificate
+
+    func setup(channel: any Channel, logger: Logger) -> EventLoopFuture<Value> {
+        channel.eventLoop.makeCompletedFuture {
+            try channel.pipeline.syncOperations.addHandler(TLSHandler(accepting: security.current.context))
+        }.flatMap { plain.setup(channel: channel, logger: logger) }
+    }
+
+    func handle(value: Value, logger: Logger) async { await plain.handle(value: value, logger: logger) }
+}
+
+extension HTTPServerBuilder {
+    /// - Parameter security: The listener's TLS certificate; nil for plain HTTP.
+    static func api(_ security: ServerCertificate?) -> HTTPServerBuilder {
+        HTTPServerBuilder { responder in
+            let plain = HTTP1Channel(
+                responder: responder,
+                configuration: HTTP1Channel.Configuration(
+                    additionalChannelHandlers: [ExpectContinueHandler()], idleTimeout: .seconds(120)))
+            guard let security else { return plain }
+            return HTTPSChannel(plain: plain, security: security)
+        }
+    }
+}
+
+/// Answers `Expect: 100-continue`. Clients like curl wait a second for that before they send a large body.
+final class ExpectContinueHandler: ChannelInboundHandler, RemovableChannelHandler {
+    typealias InboundIn = HTTPRequestPart
+    typealias OutboundOut = HTTPResponsePart
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        if case .head(let request) = unwrapInboundIn(data),
+            request.headerFields[.expect]?.lowercased() == "100-continue"
+        {
+            context.writeAndFlush(wrapOutboundOut(.head(HTTPResponse(status: .continue))), promise: nil)
+        }
+        context.fireChannelRead(data)
+    }
+}
