@@ -1,14 +1,14 @@
 import Glibc
 import NIOCore
 
-/// The way by SwiftNIO's queues and its event loop's next turn takes more of the processor than all else that a proxy does with a
-/// small packet: this hands what is flushed to the socket at once, in one call.
+/// Writes flushed bytes straight to the socket in one system call. For a small packet, going through SwiftNIO's write
+/// queue costs more CPU than everything else that the proxy does.
 ///
-/// Only what the socket does not take goes into the queue of pending writes, and what is written behind it until that is empty
-/// again. Reading, waiting for the socket, water marks, `isWritable`, the end of the stream and errors are SwiftNIO's.
+/// Bytes that the socket does not accept go to SwiftNIO's queue, as do later writes until it is empty. SwiftNIO still
+/// handles reading, writability, water marks, end of stream and errors.
 ///
-/// Must be the handler nearest to the socket: whatever changes bytes (TLS) comes after it, by ``addNearestToSocket(_:to:)``. On a channel
-/// that is no socket it passes everything on.
+/// This must be the handler nearest to the socket; add handlers that transform bytes (TLS) with
+/// ``addNearestToSocket(_:to:)``. On a channel without a socket it forwards everything.
 public final class DirectSocket: ChannelOutboundHandler {
     public typealias OutboundIn = ByteBuffer
     public typealias OutboundOut = ByteBuffer
@@ -18,21 +18,21 @@ public final class DirectSocket: ChannelOutboundHandler {
         var promise: EventLoopPromise<Void>?
     }
 
-    /// Up to here several writes are copied together, to be one call.
+    /// Writes up to this total size are coalesced into one system call.
     static let togetherBytesMax = 16 << 10
 
-    /// Good while the channel is active.
+    /// The socket's file descriptor; valid while the channel is active.
     private var socket: NIOBSDSocket.Handle?
     private var context: ChannelHandlerContext?
-    /// Written since the last flush; hardly ever more than one.
+    /// The writes since the last flush. The first is stored inline, as there is rarely more than one.
     private var first: Write?
     private var others: [Write] = []
-    /// Writes that SwiftNIO has and the socket not yet.
+    /// The number of writes that are pending in SwiftNIO's queue.
     private var queued = 0
 
     public init() {}
 
-    /// Adds a handler that changes what goes over the wire, on this side of which nothing may be sent.
+    /// Adds a handler that transforms outgoing bytes, such as TLS, next to the socket, where no write can bypass it.
     public static func addNearestToSocket(
         _ handler: some ChannelHandler, to pipeline: ChannelPipeline.SynchronousOperations
     ) throws {
@@ -84,7 +84,7 @@ public final class DirectSocket: ChannelOutboundHandler {
         first = nil
         others = []
         let last = writes.lastIndex { $0.bytes.readableBytes > 0 } ?? 0
-        // Whoever hears of a write may write more, which comes after these.
+        // Complete the promises last: their callbacks may write more, which must follow these writes.
         var done: [EventLoopPromise<Void>] = []
         for (index, write) in writes.enumerated() {
             if queued > 0 {
@@ -108,8 +108,9 @@ public final class DirectSocket: ChannelOutboundHandler {
         context.flush()
     }
 
-    /// - Parameter more: whether more bytes come at once.
-    /// - Returns: what the socket has not taken; all after an error, which SwiftNIO then meets, too, and ends the channel.
+    /// - Parameter more: Whether more bytes follow immediately (MSG_MORE).
+    /// - Returns: The bytes that the socket did not accept. After an error that is all of them, so SwiftNIO hits the
+    ///   error too and closes the channel.
     private func sent(_ write: Write, to socket: CInt, more: Bool) -> Write? {
         let flags = CInt(MSG_NOSIGNAL | MSG_DONTWAIT | (more ? MSG_MORE : 0))
         let count = write.bytes.readableBytes
@@ -149,7 +150,7 @@ public final class DirectSocket: ChannelOutboundHandler {
 }
 
 extension ChannelHandlerContext {
-    /// The channel's socket, good while the channel is active; nil when it is none.
+    /// The channel's socket descriptor, valid while the channel is active; nil if it has no socket.
     public var socket: NIOBSDSocket.Handle? {
         do {
             return try pipeline.syncOperations.withUnsafeTransportIfAvailable(of: NIOBSDSocket.Handle.self) { $0 }

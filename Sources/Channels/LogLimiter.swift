@@ -10,7 +10,7 @@ public struct LogLimiter: Sendable {
 
     public init(interval: TimeAmount = .seconds(10)) { self.interval = interval }
 
-    /// - Returns: what was logged; nil when the line was only counted.
+    /// - Returns: The logged line; nil if the rate limit suppressed it.
     @discardableResult
     public mutating func warn(
         _ logger: Logger, _ message: @autoclosure () -> String, now: NIODeadline = .now()

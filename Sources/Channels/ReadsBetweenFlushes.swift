@@ -1,10 +1,9 @@
 import NIOCore
 
-/// Keeps a handler from being called while it sends.
+/// Defers inbound events during a flush, so that channel handlers are not re-entered.
 ///
-/// When a write fails, SwiftNIO reads what the socket still holds and closes it, within the call of `flush`: the handler
-/// that flushed, and all above it, would be entered a second time in the midst of their work. What comes so is handed on
-/// afterwards, in order, the end of the channel included.
+/// When a write fails, SwiftNIO drains the socket and closes it inside the call to `flush`. That would re-enter the
+/// flushing handler and all above it. Such events, including `channelInactive`, are delivered afterwards, in order.
 public final class ReadsBetweenFlushes: ChannelDuplexHandler {
     public typealias InboundIn = ByteBuffer
     public typealias InboundOut = ByteBuffer
@@ -18,10 +17,11 @@ public final class ReadsBetweenFlushes: ChannelDuplexHandler {
         case inactive
     }
 
-    /// A flush may bring about another one.
+    /// The nesting depth of flushes, as one can trigger another.
     private var flushes = 0
     private var isReleasing = false
-    /// An empty `CircularBuffer` would take half a kilobyte on every connection, for what hardly ever happens.
+    /// The deferred events. This is rare, so it is an array: an empty `CircularBuffer` would take half a kilobyte per
+    /// connection.
     private var held: [Event] = []
 
     public init() {}
@@ -44,7 +44,7 @@ public final class ReadsBetweenFlushes: ChannelDuplexHandler {
 
     public func channelInactive(context: ChannelHandlerContext) { handOn(.inactive, context) }
 
-    /// Whether what comes may be handed on as it comes.
+    /// Whether inbound events can be forwarded immediately.
     private var isOpen: Bool { flushes == 0 && !isReleasing && held.isEmpty }
 
     private func handOn(_ event: Event, _ context: ChannelHandlerContext) {
@@ -61,7 +61,7 @@ public final class ReadsBetweenFlushes: ChannelDuplexHandler {
     private func release(_ context: ChannelHandlerContext) {
         guard !isReleasing else { return }
         isReleasing = true
-        // More may come to it meanwhile.
+        // More events may be deferred while these are delivered.
         var next = 0
         while next < held.count {
             let event = held[next]

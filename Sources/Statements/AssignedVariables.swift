@@ -1,10 +1,9 @@
-/// The names of the session's system variables that a `SET` assigns, in lower case.
+/// Extracts the lower-case names of the session system variables that a `SET` assigns.
 ///
-/// Only for the rare statements whose effect the server does not tell: most sessions never come here.
+/// Only needed for the rare statements whose effect the server does not report.
 public enum AssignedVariables {
-    /// - Returns: nil when `text` is no single `SET`.
-    ///
-    /// For `SET STATEMENT … FOR …` these are the variables before FOR, which get their old values back.
+    /// - Returns: The assigned variables; nil unless `text` is a single `SET`. For `SET STATEMENT … FOR …`, these are
+    ///   the temporary assignments before FOR.
     public static func names(in text: UnsafeRawBufferPointer, dialect: SQLDialect = []) -> Set<String>? {
         var lexer = SQLLexer(text, dialect: dialect)
         func word(_ token: SQLToken) -> String {
@@ -34,7 +33,7 @@ public enum AssignedVariables {
                 case "session", "local": isGlobal = false
                 default:
                     isTarget = false
-                    // NAMES, TRANSACTION and the like are no names of variables, and the server tells them itself.
+                    // NAMES, TRANSACTION and the like are not variable names, and the server reports their effects.
                     if !isGlobal, !["names", "character", "charset", "transaction"].contains(name) {
                         names.insert(name)
                     }

@@ -1,29 +1,29 @@
-/// What a word may mean for where a statement goes. Words that are in no list are names.
+/// The SQL words that affect routing. Any other word is treated as an identifier.
 enum Keyword: UInt8, Sendable {
-    // Verbs, as the first word.
+    // Keywords that start a statement.
     case select, with, values, insert, replace, update, delete, truncate, load
     case create, alter, drop, rename
     case begin, start, commit, rollback, savepoint, release, xa
     case set, use, show, describe, explain, call, `do`, kill, help
     case prepare, execute, deallocate, lock, unlock, handler, get, flush, analyze, optimize, check, change
 
-    // Parts that matter.
+    // Keywords and variable names inside a statement.
     case `for`, into, procedure, next, previous, returning, foundRowsHint, temporary, transaction, read, only, write
     case session, global, local, names, role, password, statement, isolation, level, character, `default`
     case query, connection, hard, soft, id, warnings, errors, snapshot, consistent, work, sequenceValue
     case `open`, timestamp, randomSeed, sessionTrack, namedLock, autocommit, readOnlyMode
-    /// A schema with tables that each server fills by itself.
+    /// A schema whose tables differ from server to server.
     case systemSchema
 
-    /// A keyword that may stand before a parenthesis and is no function there.
+    /// A keyword that may precede a parenthesis without being a function call.
     case beforeParenthesis
     /// A function of MariaDB without side effects, whose value does not depend on the session's history.
     case pureFunction
-    /// ROW_COUNT() and its like: asks about the statement before.
+    /// ROW_COUNT() and the like, which refer to the previous statement.
     case lastStatementFunction
-    /// FOUND_ROWS(): about the last one that did not fail.
+    /// FOUND_ROWS(), which refers to the last successful statement.
     case foundRows
-    /// LAST_INSERT_ID(), `@@last_insert_id`, `@@identity`: the session's own, where it writes.
+    /// LAST_INSERT_ID(), `@@last_insert_id` and `@@identity`, which only the connection that wrote can answer.
     case lastInsertID
 
     static func of(_ bytes: some Collection<UInt8>) -> Keyword? { WordKey(bytes).flatMap { table[$0] } }

@@ -1,14 +1,14 @@
 /// How fresh a read must be (`proxy.read_consistency`, `SET @wolfscale_consistency = '…'`).
 public enum ReadConsistency: String, Sendable, CaseIterable {
-    /// Any state that the replica has had.
+    /// A read may see any state that the replica has had.
     case eventual
-    /// At least what the session itself wrote, or was told to wait for.
+    /// A read sees at least the session's own writes, and the position in `@wolfscale_after`.
     case session
-    /// Also every write that the same proxy has confirmed to any client.
+    /// A read sees the session's writes, and every write that the same proxy has confirmed to any client.
     case causal
-    /// Every write that was confirmed anywhere before the read began.
+    /// A read sees every write that was confirmed anywhere before it began.
     case fresh
-    /// All reads at the leader.
+    /// All reads go to the leader.
     case leader
 
     /// Whether a read must see the writes through other proxies, too, which needs a leader.

@@ -33,7 +33,7 @@ struct SQLLexer {
 
     func peek(_ offset: Int = 0) -> UInt8? { position + offset < bytes.count ? bytes[position + offset] : nil }
 
-    /// Skips space and comments; returns a token only for what is none of them after all.
+    /// Skips whitespace and comments. Returns a token for an executable or unterminated comment.
     private mutating func skipBlanks() -> SQLToken? {
         while let byte = peek() {
             switch byte {
@@ -119,7 +119,7 @@ struct SQLLexer {
         }
     }
 
-    /// `12`, `1.5e3`, `0x1F`, and names that begin with a digit.
+    /// Scans a token that starts with a digit: `12`, `1.5e3`, `0x1F`, or an identifier.
     private mutating func numberOrWord() -> SQLToken {
         let start = position
         var isNumber = true
@@ -164,11 +164,11 @@ struct SQLLexer {
     }
 }
 
-/// The lexer for those who may copy the statement: it can be kept, and copied to look ahead.
+/// An SQL lexer that owns a copy of the statement, so it can be stored, and copied to look ahead.
 public struct SQLScanner {
     private let bytes: [UInt8]
     private let dialect: SQLDialect
-    /// Behind the last token.
+    /// The offset just after the last token read.
     public private(set) var position = 0
     private var executableDepth = 0
 
@@ -186,7 +186,7 @@ public struct SQLScanner {
         }
     }
 
-    /// Without its quotes, and without the `@` of a variable or a host. Backslashes stay.
+    /// The token's text without quotes, and without the `@` of a variable or host. Backslash escapes are kept.
     public func text(of token: SQLToken) -> String {
         let whole = bytes[token.range].dropFirst(token.kind == .userVariable ? 1 : 0)
         guard let quote = whole.first, "'\"`".utf8.contains(quote) else {

@@ -1,9 +1,9 @@
-/// A statement's text in its words, and what it does.
+/// A statement's unquoted words, parameter count and classification.
 public struct SQLText {
     public let summary: StatementSummary
-    /// In capitals, in order; quoted names and strings are none.
+    /// The statement's words in upper case and in order, without quoted names and strings.
     public private(set) var words: [String] = []
-    /// How many `?` stand for a value.
+    /// The number of `?` placeholders.
     public private(set) var parameterCount = 0
 
     public var firstWord: String? { words.first }

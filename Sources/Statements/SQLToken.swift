@@ -1,4 +1,4 @@
-/// A piece of a statement, as ranges of its bytes; comments and space are never tokens.
+/// An SQL token, as a byte range of its statement. Comments and whitespace are never tokens.
 public struct SQLToken {
     public enum Kind: Equatable {
         /// An unquoted word: a keyword or a name.
@@ -14,7 +14,7 @@ public struct SQLToken {
         case symbol(UInt8)
         /// Where an executable comment (`/*! … */`, `/*M! … */`) begins: what follows depends on the server's version.
         case executableComment
-        /// A string, name or comment without its end.
+        /// An unterminated string, quoted name or comment.
         case broken
     }
 
@@ -22,21 +22,21 @@ public struct SQLToken {
     public var range: Range<Int>
 }
 
-/// What the meaning of quotes and backslashes depends on; the server tells it with every answer.
+/// The `sql_mode` flags that change the meaning of quotes and backslashes. The server reports them in every response.
 public struct SQLDialect: OptionSet, Hashable, Sendable {
     public let rawValue: UInt8
     @inlinable public init(rawValue: UInt8) { self.rawValue = rawValue }
     @inlinable public static var ansiQuotes: SQLDialect { SQLDialect(rawValue: 1) }
     @inlinable public static var noBackslashEscapes: SQLDialect { SQLDialect(rawValue: 2) }
 
-    /// - Parameter bits: as the binary log tells the SQL mode (sql/sql_class.h).
+    /// - Parameter bits: `sql_mode` as the bit mask in the binary log (sql/sql_class.h).
     public init(sqlMode bits: UInt64) {
         self = []
         if bits & 4 != 0 { insert(.ansiQuotes) }
         if bits & 1 << 20 != 0 { insert(.noBackslashEscapes) }
     }
 
-    /// - Parameter sqlMode: as in `@@sql_mode`.
+    /// - Parameter sqlMode: The comma-separated value of `@@sql_mode`.
     public init(sqlMode: String) {
         self = []
         let modes = sqlMode.uppercased().split(separator: ",")

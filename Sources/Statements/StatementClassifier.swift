@@ -1,9 +1,10 @@
-/// Decides from a statement's text where it may run. Conservative: what is not certainly a read without side effects goes to the
-/// leader. No grammar: the first word tells the kind, and the words and signs after it can only make the answer stricter.
+/// Decides from a statement's text where it may run. It is conservative: anything that is not certainly a read without
+/// side effects goes to the leader. There is no grammar: the first word gives the kind, and later tokens can only make
+/// the result stricter.
 public struct StatementClassifier {
     private var scanner: SQLLexer
     private let bytes: UnsafeRawBufferPointer
-    /// The last token, so that `name(` is known for a call.
+    /// The previous token, to recognise `name(` as a function call.
     private var last: (kind: SQLToken.Kind, keyword: Keyword?)?
 
     public static func summarize(_ bytes: UnsafeRawBufferPointer, dialect: SQLDialect) -> StatementSummary {
@@ -11,7 +12,7 @@ public struct StatementClassifier {
         return classifier.run()
     }
 
-    /// Whether each server fills the tables of that schema by itself.
+    /// Whether the schema's tables differ from server to server, as in `information_schema`.
     public static func isSystemSchema(_ name: String) -> Bool { Keyword.of(name.utf8) == .systemSchema }
 
     private init(_ bytes: UnsafeRawBufferPointer, dialect: SQLDialect) {
@@ -33,7 +34,7 @@ public struct StatementClassifier {
             summary.mayMakeTables = summary.mayMakeTables || another.mayMakeTables
             switch (summary.verb, another.verb) {
             case (.select, .select): break
-            // In one command with others these can't be followed step by step.
+            // In a multi-statement command, the effects of the individual statements cannot be tracked.
             default: summary.verb = .other
             }
             if summary.verb == .other { summary.route = max(summary.route, .anywhere) }
@@ -89,7 +90,7 @@ public struct StatementClassifier {
             var summary = StatementSummary(verb: .other, route: .leader, effects: [.opaque, .writes])
             summary.mayMakeTables = true
             return rest(summary)
-        // Locks and temporary tables of such a statement are not told.
+        // The server does not report the locks and temporary tables that an EXECUTE creates.
         case .execute:
             return rest(StatementSummary(verb: .other, route: .leader, effects: [.opaque, .writes, .serverState]))
         case .lock:
@@ -105,7 +106,7 @@ public struct StatementClassifier {
         }
     }
 
-    /// Takes what is left, noting what may stand anywhere.
+    /// Consumes the rest of the statement, adding the effects that can occur in any kind of statement.
     private mutating func rest(_ start: StatementSummary) -> StatementSummary {
         var summary = start
         while let (token, keyword) = advance() { note(token, keyword, &summary) }
@@ -142,7 +143,7 @@ public struct StatementClassifier {
             case .symbol(UInt8(ascii: "(")):
                 summary.route = max(summary.route, routeOfCall())
                 if last?.keyword == .foundRows { summary.asksFoundRows = true }
-            // The processes, variables and statistics of the server at which the client writes, as with SHOW.
+            // As with SHOW, system schemas should describe the server on which the client writes.
             case .word where keyword == .systemSchema: summary.route = max(summary.route, .anywhere)
             case .quotedName where Keyword.of(bytes[token.range].dropFirst().dropLast()) == .systemSchema:
                 summary.route = max(summary.route, .anywhere)
@@ -193,7 +194,7 @@ public struct StatementClassifier {
         return Keyword.of(name.lastIndex(of: UInt8(ascii: ".")).map { name[($0 + 1)...] } ?? name)
     }
 
-    /// `DO …`: does something only by the functions in it.
+    /// Classifies `DO …`, which only has effects through the functions that it calls.
     private mutating func expressions() -> StatementSummary {
         var summary = StatementSummary(verb: .other, route: .leader)
         while let (token, keyword) = advance() {
@@ -243,7 +244,7 @@ public struct StatementClassifier {
         return summary
     }
 
-    /// `WITH READ LOCK` and `FOR EXPORT` lock tables until they are unlocked.
+    /// Classifies FLUSH. `WITH READ LOCK` and `FOR EXPORT` hold table locks until UNLOCK TABLES.
     private mutating func flush() -> StatementSummary {
         var summary = StatementSummary(verb: .other, route: .leader, effects: [.opaque, .writes])
         while let (token, keyword) = advance() {
@@ -278,7 +279,7 @@ public struct StatementClassifier {
 }
 
 extension StatementClassifier {
-    /// `SET …`: which variables, and whether some are meant for the proxy.
+    /// Classifies `SET …` by the variables that it assigns, and extracts the proxy's own `@wolfscale_…` settings.
     fileprivate mutating func setStatement() -> StatementSummary {
         var summary = StatementSummary(verb: .set, route: .anywhere)
         var isFirst = true
@@ -306,7 +307,7 @@ extension StatementClassifier {
             case .symbol(UInt8(ascii: "(")):
                 depth += 1
                 if routeOfCall() > .anywhere { summary.effects.insert(.opaque) }
-            // A view or a table may bring functions with it.
+            // A subquery may call stored functions through a view or a table.
             case .word where depth > 0 && keyword == .beforeParenthesis && matches(token, "FROM"):
                 summary.effects.insert(.opaque)
             case .symbol(UInt8(ascii: ")")): depth -= 1
@@ -344,7 +345,7 @@ extension StatementClassifier {
         WordKey(bytes[token.range]) == WordKey(word)
     }
 
-    /// `SET STATEMENT name = value, … FOR …`: goes where the statement behind FOR goes.
+    /// Classifies `SET STATEMENT name = value, … FOR …`, which is routed like the statement after FOR.
     private mutating func statementWithSettings() -> StatementSummary {
         var settings = StatementSummary(verb: .other, route: .replica)
         var previousWord = ""
@@ -362,7 +363,8 @@ extension StatementClassifier {
                 settings.syncsReads = SyncWait.syncsReads(variable: previousWord, value: word) ?? settings.syncsReads
                 previousWord = word
             }
-            // A replica must stay read-only. The rest is only for what drivers never send.
+            // Changing tx_read_only must not reach a replica. Complex values go to the leader too; drivers never send
+            // them.
             let isPlain =
                 switch token.kind {
                 case .word: keyword != .readOnlyMode && keyword != .select
@@ -375,14 +377,15 @@ extension StatementClassifier {
         return StatementSummary(verb: .other, route: .leader, effects: [.opaque, .writes])
     }
 
-    /// The server does not tell the proxy the new value after `SET @@name = …`. After `SET name = …` and `SET @@session.name = …` it does.
+    /// Whether the assignment is `SET @@name = …`, whose new value the server does not report. It does report `SET name
+    /// = …` and `SET @@session.name = …`.
     private func isUntracked(_ token: SQLToken) -> Bool {
         let name = bytes[token.range].dropFirst(2)
-        // The flags of each answer tell this one.
+        // Autocommit is known anyway, from the status flags of each response.
         return !name.contains(UInt8(ascii: ".")) && Keyword.of(name) != .autocommit
     }
 
-    /// `@@session.timestamp = …` and its like.
+    /// Records the effects of assigning a system variable, as in `@@session.timestamp = …`.
     private func noteAssigned(_ token: SQLToken, _ summary: inout StatementSummary) {
         switch keywordOfVariable(token) {
         case .timestamp, .randomSeed: summary.effects.formUnion([.leaderOnly, .untold])

@@ -1,17 +1,18 @@
-/// Where a statement may run, from the most to the least strict.
+/// Where a statement may run, from the least to the most restrictive.
 public enum StatementRoute: Int, Comparable, Sendable {
     /// A read without side effects: the local replica may answer it.
     case replica
-    /// Without effects on data, but its answer may differ between members: the leader answers; without a leader any may.
+    /// The statement changes no data, but its result may differ between members. The leader answers; without a leader,
+    /// any member may.
     case anywhere
-    /// It asks about the statement before it: where that one ran.
+    /// The statement refers to the previous one, as SHOW WARNINGS does, so it runs on the same server.
     case asBefore
     case leader
 
     public static func < (one: StatementRoute, other: StatementRoute) -> Bool { one.rawValue < other.rawValue }
 }
 
-/// What a statement does to its session beyond its answer, as far as it matters to a proxy.
+/// A statement's side effects on its session, as far as they matter for routing.
 public struct StatementEffects: OptionSet, Hashable, Sendable {
     public let rawValue: UInt32
     @inlinable public init(rawValue: UInt32) { self.rawValue = rawValue }
@@ -21,34 +22,35 @@ public struct StatementEffects: OptionSet, Hashable, Sendable {
     @inlinable public static var temporaryTable: StatementEffects { StatementEffects(rawValue: 1 << 1) }
     /// HANDLER OPEN, GET_LOCK, PREPARE … FROM: state that lives in one server's session only.
     @inlinable public static var serverState: StatementEffects { StatementEffects(rawValue: 1 << 2) }
-    /// CALL and whatever else may have done any of these unseen.
+    /// The statement may have hidden side effects of any kind, as CALL does.
     @inlinable public static var opaque: StatementEffects { StatementEffects(rawValue: 1 << 3) }
     /// SET TRANSACTION: concerns the next transaction only, so the next statement must follow it.
     @inlinable public static var nextTransaction: StatementEffects { StatementEffects(rawValue: 1 << 4) }
     /// The session's reads must stay with the leader from now on: state that the proxy can't copy (SET timestamp, SET ROLE).
     @inlinable public static var leaderOnly: StatementEffects { StatementEffects(rawValue: 1 << 5) }
-    /// Changes the session in a way that nobody can ask for, so it ends with the leader's connection: SET ROLE.
+    /// Changes session state that cannot be read back, such as SET ROLE, so the session ends with its leader
+    /// connection.
     @inlinable public static var untold: StatementEffects { StatementEffects(rawValue: 1 << 11) }
     /// SET SESSION AUTHORIZATION, from MariaDB 12 on.
     @inlinable public static var changesAccount: StatementEffects { StatementEffects(rawValue: 1 << 13) }
-    /// Changes what the server tracks for the client.
+    /// Changes a `session_track_…` variable.
     @inlinable public static var tracking: StatementEffects { StatementEffects(rawValue: 1 << 6) }
-    /// `SET @@name = …`: the server does not tell the new value, but can be asked (``AssignedVariables``).
+    /// `SET @@name = …`: the server does not report the new value, but it can be queried (``AssignedVariables``).
     @inlinable public static var unreported: StatementEffects { StatementEffects(rawValue: 1 << 12) }
-    /// May change rows or definitions; one that names the reason for a GTID.
+    /// The statement may change rows or the schema, and so produce a GTID.
     @inlinable public static var writes: StatementEffects { StatementEffects(rawValue: 1 << 7) }
-    /// LOCK TABLES: until they are unlocked the server judges every statement by them.
+    /// LOCK TABLES, which restricts every statement of the session until the tables are unlocked.
     @inlinable public static var tableLocks: StatementEffects { StatementEffects(rawValue: 1 << 8) }
-    /// Commits the transaction before it, whatever that was: BEGIN, LOCK TABLES, definitions.
+    /// Implicitly commits any open transaction: BEGIN, LOCK TABLES and DDL.
     @inlinable public static var endsTransaction: StatementEffects { StatementEffects(rawValue: 1 << 9) }
-    /// Asks for the number that the session's last insert was given. Of a session: there is such a number.
+    /// The statement reads LAST_INSERT_ID(). As connection state: an insert has set that value.
     @inlinable public static var lastInsertID: StatementEffects { StatementEffects(rawValue: 1 << 10) }
 }
 
-/// What kind of statement a command is; of several the first counts, and ``StatementSummary/isSingle`` is false.
+/// The kind of a statement. A multi-statement command is ``other``, unless all of its statements are SELECTs.
 public enum StatementVerb: Equatable, Sendable {
     case select
-    /// INSERT, UPDATE, DELETE, REPLACE, and definitions of data: one statement that is done wholly or not at all.
+    /// INSERT, UPDATE, DELETE, REPLACE or DDL: a single statement that takes effect completely or not at all.
     case atomicWrite
     case begin
     case beginReadOnly
@@ -58,7 +60,7 @@ public enum StatementVerb: Equatable, Sendable {
     case set
     case show
     case kill(query: Bool, id: UInt64)
-    /// Only `SET @wolfscale_… = …`: meant for the proxy.
+    /// A SET that only assigns the proxy's `@wolfscale_…` variables.
     case proxySetting
     case other
 }
@@ -69,21 +71,21 @@ public struct StatementSummary: Equatable, Sendable {
     public var route: StatementRoute
     public var effects: StatementEffects = []
     public var isSingle = true
-    /// `SET STATEMENT … FOR …`: the server tells the temporary values as if the session had them from now on.
+    /// The command uses `SET STATEMENT … FOR …`, whose temporary values the server reports as if they were permanent.
     public var hasOwnSettings = false
     /// Whether `SET STATEMENT wsrep_sync_wait = …` asks for a fresh read; nil without it.
     public var syncsReads: Bool?
-    /// CALL and what was not looked at: temporary tables may have come into being unseen.
+    /// The command may create temporary tables unnoticed: a CALL, or a statement that was not classified.
     public var mayMakeTables = false
-    /// FOUND_ROWS(): a statement that failed leaves what it tells as it was.
+    /// The statement calls FOUND_ROWS(), whose value a failed statement does not change.
     public var asksFoundRows = false
-    /// `SET @wolfscale_consistency = …`.
+    /// The value assigned to `@wolfscale_consistency`.
     public var consistency: String?
-    /// `SET @wolfscale_after = …`.
+    /// The GTID position assigned to `@wolfscale_after`.
     public var after: String?
-    /// For KILL: where in the text the number stands.
+    /// For KILL: the byte range of the connection id.
     public var idRange: Range<Int>?
-    /// For a KILL that is not SOFT: where that word belongs, in the place of HARD if that is there.
+    /// For a KILL without SOFT: the byte range at which to insert SOFT, replacing HARD if present.
     public var softRange: Range<Int>?
 
     public init(
@@ -95,7 +97,7 @@ public struct StatementSummary: Equatable, Sendable {
         self.isSingle = isSingle
     }
 
-    /// Whether the next transaction has come with it for certain, whatever tables it is about.
+    /// Whether the statement certainly consumes a pending SET TRANSACTION, whichever tables it uses.
     public var endsWaitForTransaction: Bool {
         switch verb {
         case .atomicWrite, .begin, .beginReadOnly, .commit, .rollback: isSingle
@@ -103,7 +105,8 @@ public struct StatementSummary: Equatable, Sendable {
         }
     }
 
-    /// For what was not looked at: too long, or in a character set in which quotes can't be told by their bytes.
+    /// The worst-case summary for an unclassified statement: one that is too long, or whose character set can hide
+    /// quotes in multibyte characters.
     public static let unknown = {
         var summary = StatementSummary(verb: .other, route: .leader, effects: [.opaque, .writes], isSingle: false)
         summary.mayMakeTables = true

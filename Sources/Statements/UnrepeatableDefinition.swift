@@ -1,20 +1,21 @@
-/// An ALTER TABLE after which each server may hold other rows. MariaDB logs the statement, and every server fills the new column, numbers
-/// the rows or drops duplicates by itself.
+/// An ALTER TABLE that may leave different rows on each server. MariaDB logs only the statement, so every server fills
+/// the new column, numbers the rows or drops duplicates independently.
 public struct UnrepeatableDefinition: Equatable, Sendable {
-    /// Nil for the schema in which the statement ran.
+    /// The table's schema; nil for the statement's default schema.
     public var schema: String?
     public var table: String
 
-    /// The binary log has the time at which the statement ran.
+    /// Time functions that give the same result on every server, because the binary log records the statement's
+    /// timestamp.
     private static let repeatable: Set<String> = [
         "curdate", "current_date", "current_time", "current_timestamp", "curtime", "localtime", "localtimestamp", "now",
         "unix_timestamp", "utc_date", "utc_time", "utc_timestamp",
     ]
-    /// Functions without parentheses.
+    /// Non-deterministic functions that are written without parentheses.
     private static let names: Set<String> = ["current_role", "current_user", "next", "session_user"]
 
-    /// - Returns: nil for nearly every statement. Whether a default is really computed in another way elsewhere is not looked at: variables
-    /// of the session or of the host may be enough.
+    /// Nil for nearly every statement. A computed DEFAULT counts as non-deterministic without further analysis, because
+    /// it may depend on session or host variables.
     public init?(_ text: String, dialect: SQLDialect = []) {
         var text = text
         guard let found = text.withUTF8({ Self.find(UnsafeRawBufferPointer($0), dialect) }) else { return nil }
@@ -42,7 +43,7 @@ public struct UnrepeatableDefinition: Equatable, Sendable {
         }
 
         var token = next()
-        // `SET STATEMENT lock_wait_timeout = 5 FOR ALTER …`
+        // Skip a prefix such as `SET STATEMENT lock_wait_timeout = 5 FOR`.
         if word(token) == "set" {
             while token != nil, word(token) != "for" { token = next() }
             token = next()
@@ -72,7 +73,7 @@ public struct UnrepeatableDefinition: Equatable, Sendable {
             token = next()
             switch word(present) {
             case "auto_increment":
-                // As an option of the table it stands before a number.
+                // AUTO_INCREMENT followed by a number is the harmless table option.
                 if token?.kind != .symbol(UInt8(ascii: "=")), token?.kind != .number { isUnrepeatable = true }
             case "default":
                 guard let value = word(token) else {
@@ -83,7 +84,7 @@ public struct UnrepeatableDefinition: Equatable, Sendable {
                 let isCall = token?.kind == .symbol(UInt8(ascii: "(")) && !repeatable.contains(value)
                 if isCall || names.contains(value) { isUnrepeatable = true }
             case "rename":
-                // Not a column or an index.
+                // Follow a rename of the table, but not of a column or an index.
                 if ["to", "as"].contains(word(token)) { token = next() }
                 guard let first = name(token), !["column", "index", "key"].contains(word(token)) else { continue }
                 found = UnrepeatableDefinition(schema: found.schema, table: first)

@@ -4,7 +4,7 @@ struct WordKey: Hashable {
 
     static let bytesMax = 32
 
-    /// Nil when it is too long to be a keyword.
+    /// Nil if the word is too long to be a keyword.
     init?(_ bytes: some Collection<UInt8>) {
         guard bytes.count <= Self.bytesMax else { return nil }
         var index = 0
@@ -35,7 +35,7 @@ struct WordKey: Hashable {
     }
 }
 
-/// From words to what they mean. Open addressing in one array: a look-up is a few comparisons.
+/// A keyword hash table with open addressing in one array, so that a lookup takes a few comparisons.
 struct WordTable<Value>: Sendable where Value: Sendable {
     private var slots: [(key: WordKey, value: Value)?]
     private let mask: Int

@@ -4,7 +4,7 @@ import NIOCore
 /// Joins consecutive row transactions into one, so that a Galera cluster commits them with one round trip between its
 /// nodes. A batch has the GTID of its last transaction, so the replica's position is always exact. (I10, decision 42)
 public struct ApplyBatcher {
-    /// The size of one batch.
+    /// The size limits of one batch of transactions.
     public struct Limits: Sendable, Equatable {
         public let transactionsMax: Int
         public let rowsMax: Int
@@ -23,14 +23,14 @@ public struct ApplyBatcher {
     }
 
     private let limits: Limits
-    /// How many more transactions go alone.
+    /// How many more transactions are sent individually before batching resumes.
     private var unbatchedCount: Int
     private var pending: [(transaction: RowTransaction, events: ByteBuffer)] = []
     private var pendingRows = 0
     private var pendingBytes = 0
 
-    /// - Parameter isRetry: The applier has stopped at this position. As many transactions as a batch can hold go alone, so
-    ///   that it applies all before the one that fails.
+    /// - Parameter isRetry: The applier has failed at this position. One batch's worth of transactions is sent
+    ///   individually, so that it applies all those before the failing one.
     public init(limits: Limits, isRetry: Bool) {
         self.limits = limits
         unbatchedCount = isRetry ? limits.transactionsMax : 0
@@ -74,7 +74,8 @@ public struct ApplyBatcher {
             && pendingBytes + bytes <= limits.bytesMax
     }
 
-    /// The event has no commit id and does not allow parallel apply: consecutive batches often change the same rows.
+    /// Builds a batch's GTID event. It has no commit id and forbids parallel apply, as consecutive batches often change
+    /// the same rows.
     private static func gtidEvent(_ gtid: GTID, replacing original: BinlogEventHeader) -> ByteBuffer {
         var body = ByteBuffer()
         body.writeMultipleIntegers(

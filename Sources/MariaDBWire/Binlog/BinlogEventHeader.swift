@@ -11,11 +11,11 @@ import NIOCore
 public struct BinlogEventHeader: Hashable, Sendable {
     public static let bytes = 19
     public static let checksumBytes = 4
-    /// Set by a server in events that lie in no file.
+    /// Marks an event that the server generated for the stream, and that is in no binlog file.
     public static let artificialFlag: UInt16 = 0x20
     /// Set in the FORMAT_DESCRIPTION event of a file that is being written, or was when its server died.
     public static let inUseFlag: UInt16 = 0x01
-    /// Who does not know the type may leave the event out.
+    /// Marks an event that a reader may skip if it does not know the type.
     public static let ignorableFlag: UInt16 = 0x80
 
     public var timestamp: UInt32

@@ -28,7 +28,7 @@ public struct BinlogEventType: RawRepresentable, Hashable, Sendable, CustomStrin
     public static let gtidList = BinlogEventType(rawValue: 163)
     public static let startEncryption = BinlogEventType(rawValue: 164)
     public static let queryCompressed = BinlogEventType(rawValue: 165)
-    /// From 12.3 on: a part of an event with rows that is longer than `binlog_row_event_fragment_threshold`.
+    /// Since MariaDB 12.3: a fragment of a rows event that exceeds `binlog_row_event_fragment_threshold`.
     public static let partialRows = BinlogEventType(rawValue: 172)
 
     public var description: String { "binlog event type \(rawValue)" }
@@ -41,8 +41,8 @@ public struct BinlogEventType: RawRepresentable, Hashable, Sendable, CustomStrin
         }
     }
 
-    /// Belongs to a transaction. The others describe files and connections (sql/log_event.h, is_group_event), and
-    /// 33 to 35 are MySQL's, which MariaDB never writes.
+    /// Whether events of this type belong to a transaction. The others describe files and connections (sql/log_event.h,
+    /// is_group_event). Types 33 to 35 are MySQL's, and MariaDB never writes them.
     public var isGroupEvent: Bool {
         switch self {
         case .stop, .rotate, .formatDescription, .heartbeat, .binlogCheckpoint, .gtidList, .startEncryption: false

@@ -5,7 +5,7 @@ struct RotateEvent: Equatable {
     var position: UInt64
     var file: String
 
-    /// - Parameter body: what lies between the common header and the checksum.
+    /// - Parameter body: The event without common header and checksum.
     init?(body: ByteBuffer) {
         var bytes = body
         guard let position = bytes.readInteger(endianness: .little, as: UInt64.self), bytes.readableBytes > 0 else {
@@ -37,7 +37,7 @@ struct FormatDescription: Equatable {
         case crc32 = 1
     }
 
-    /// - Parameter body: what lies between the common header and the CRC32 trailer.
+    /// - Parameter body: The event without common header and checksum.
     init?(body: ByteBuffer) {
         let start = body.readerIndex
         guard body.readableBytes >= Self.bodyBytesMin,
@@ -54,29 +54,29 @@ struct FormatDescription: Equatable {
     }
 }
 
-/// QUERY: a statement.
+/// A QUERY event: a statement that is logged as SQL text.
 struct QueryEvent {
-    /// In which it ran.
+    /// The default schema in which the statement ran.
     var schema: String
-    /// With which it failed at its server; usually 0.
+    /// The error code that the statement had on the originating server; usually 0.
     var error: UInt16
-    /// As the server counts it: a bit for each mode.
+    /// The statement's `sql_mode`, as MariaDB's bit mask.
     var sqlMode: UInt64
     var text: String
-    /// Where the text begins in the event.
+    /// The offset of the SQL text in the event.
     var textIndex: Int
 
-    /// Whether it says COMMIT or ROLLBACK, which ends a transaction of tables without a transaction engine.
-    /// Such an event is short and its text follows a NUL (sql/log_event.cc, Query_log_event::peek_is_commit_rollback).
+    /// Whether a QUERY event is the COMMIT or ROLLBACK that ends a transaction on non-transactional tables. Such an
+    /// event is short, and its text follows a NUL (sql/log_event.cc, Query_log_event::peek_is_commit_rollback).
     ///
-    /// - Parameter event: the whole event, header and checksum included.
+    /// - Parameter event: The whole event, including header and checksum.
     static func isCommitOrRollback(_ event: ByteBufferView) -> Bool {
         let text = event.dropLast(BinlogEventHeader.checksumBytes)
         return text.hasSuffix("\0COMMIT") || text.hasSuffix("\0ROLLBACK")
     }
 
-    /// Behind the common header: thread, duration, length of the schema's name, error, length of the status variables; then these
-    /// variables, the schema and a NUL. The text ends at the checksum.
+    /// Parses a QUERY event. After the common header come thread id, duration, schema name length, error code and
+    /// status variables length; then the variables, the schema, a NUL, and the SQL text up to the checksum.
     init?(_ event: ByteBuffer) {
         var body = event
         guard body.readSlice(length: BinlogEventHeader.bytes) != nil,
@@ -94,7 +94,8 @@ struct QueryEvent {
             decoding: body.readableBytesView.dropLast(BinlogEventHeader.checksumBytes), as: UTF8.self)
     }
 
-    /// The first status variables are these two: number 0 with four bytes, and number 1 with eight.
+    /// Extracts `sql_mode` from the status variables, which start with Q_FLAGS2 (code 0, four bytes) and Q_SQL_MODE
+    /// (code 1, eight).
     private static func sqlMode(in status: ByteBuffer) -> UInt64 {
         var status = status
         var code = status.readInteger(as: UInt8.self)

@@ -1,20 +1,20 @@
 import NIOCore
 
-/// Leaves out of a run of binlog events what can be computed from the rest: each event's CRC32 trailer, and where in the
-/// file it ends, which in a run is where the one before ended and its own length. Such bytes are few, but unlike
-/// the rest they don't compress: of small transactions they are a fifth of what a compressed line carries.
+/// Strips the derivable fields from consecutive binlog events: the CRC32 trailer, and the log position, which is the
+/// previous position plus the event's length. These few bytes do not compress, and make up a fifth of the compressed
+/// traffic of small transactions.
 ///
-/// Trimmed events follow each other; of each the log position is the difference to what was expected, and the trailer is
-/// missing. Runs are trimmed and restored in the same order, each by a value that saw the same runs before.
+/// A trimmed event has no trailer, and its log position is the delta from the expected one. The state carries over
+/// between calls, so events must be restored in the order in which they were trimmed.
 public struct EventTrimming: Sendable {
-    /// Where in its file the last event ended.
+    /// The binlog position at which the previous event ended.
     private var end: UInt32 = 0
 
     public init() {}
 
-    /// Appends `events` to `output` in their short form.
+    /// Appends `events` to `output` without checksums and with relative log positions.
     ///
-    /// - Returns: false, and nothing is appended, when these are not whole events with right checksums.
+    /// - Returns: False, with nothing appended, unless the events are complete and have valid checksums.
     public mutating func trim(_ events: ByteBuffer, to output: inout ByteBuffer) -> Bool {
         let start = output.writerIndex
         var end = end
@@ -49,10 +49,9 @@ public struct EventTrimming: Sendable {
             at: content.readerIndex + BinlogEventHeader.bytes, length: covered - BinlogEventHeader.bytes)
     }
 
-    /// Takes trimmed events from the front of `input` and appends them to `output` as they were, until that has grown by
-    /// `length` bytes.
+    /// Consumes trimmed events from `input`, and appends `length` bytes of the original events to `output`.
     ///
-    /// - Returns: false when `input` does not begin with events of that length; `output` is of no use then.
+    /// - Returns: False if `input` does not start with events of that length. `output` is then invalid.
     public mutating func restore(_ length: Int, from input: inout ByteBuffer, to output: inout ByteBuffer) -> Bool {
         var left = length
         while left > 0 {

@@ -1,7 +1,8 @@
 import ClusterCore
 import NIOCore
 
-/// The head of a transaction (type 162): its post-header is sequence u64, domain u32, flags u8; more may follow.
+/// The event that starts a transaction (type 162). Its post-header is sequence u64, domain u32, flags u8; more may
+/// follow.
 public struct GTIDEvent: Hashable, Sendable {
     public struct Flags: OptionSet, Hashable, Sendable {
         public let rawValue: UInt8
@@ -20,7 +21,7 @@ public struct GTIDEvent: Hashable, Sendable {
     public var gtid: GTID
     public var flags: Flags
 
-    /// - Parameter body: what follows the common header.
+    /// - Parameter body: The event's bytes after the common header.
     public init?(header: BinlogEventHeader, body: ByteBuffer) {
         guard header.type == .gtid,
             let (sequence, domain, flags) = body.getMultipleIntegers(

@@ -17,7 +17,8 @@ import NIOCore
 /// So followers get `IF EXISTS`, `OR REPLACE`, escaped names, no folders, `ALGORITHM=DEFAULT` and a plain `END`. The result is what the
 /// leader has. MariaDB does the same for `CREATE TABLE` and `DROP TABLE` (`slave_ddl_exec_mode = IDEMPOTENT`).
 public enum IdempotentDefinitions {
-    /// - Returns: the transaction as followers can run it; nil when it can stay as it is, as nearly always.
+    /// - Returns: The transaction with its DDL statement rewritten for followers; nil if it needs no change, as is
+    ///   usual.
     public static func adapted(_ events: ByteBuffer) -> ByteBuffer? {
         guard let event = LoggedDefinition.event(in: events),
             let header = BinlogEventHeader(event, at: event.readerIndex),
@@ -29,7 +30,7 @@ public enum IdempotentDefinitions {
     }
 
     private static func adapted(_ event: ByteBuffer, _ header: BinlogEventHeader) -> ByteBuffer? {
-        // What failed at the leader must fail at followers too.
+        // A statement that failed on the leader must fail on followers too.
         guard let query = QueryEvent(event), query.error == 0 else { return nil }
         let logged = event.readableBytesView[query.textIndex...].dropLast(BinlogEventHeader.checksumBytes)
         let text = withoutHalfName(logged)
@@ -57,7 +58,7 @@ public enum IdempotentDefinitions {
         return output
     }
 
-    /// Of `END shop.p` the server logs `END shop.`, which may be a plain `END`.
+    /// Repairs a routine that ends in `END shop.p`, which the server logs as `END shop.`, by cutting it to `END`.
     private static func withoutHalfName(_ text: ByteBufferView) -> ByteBufferView {
         guard text.last == UInt8(ascii: "."),
             let space = text.lastIndex(where: { $0 == 0x20 || 0x09...0x0D ~= $0 }),
@@ -69,10 +70,10 @@ public enum IdempotentDefinitions {
     private static let replaceable: Set<String> = [
         "event", "function", "package", "procedure", "role", "sequence", "trigger", "user", "view",
     ]
-    /// May stand before the kind of object: ``DEFINER=`app`@`%` SQL SECURITY INVOKER VIEW``.
+    /// Keywords that may precede the object type in CREATE: ``DEFINER=`app`@`%` SQL SECURITY INVOKER VIEW``.
     private static let attributes: Set<String> = ["aggregate", "algorithm", "definer", "sql"]
 
-    /// What the statement lacks, and where that belongs.
+    /// The `OR REPLACE` or `IF EXISTS` that the statement lacks, and the index at which to insert it.
     private static func addition(to text: ByteBufferView, _ sqlMode: UInt64) -> (String, ByteBufferView.Index)? {
         var words = SQLWords(text, sqlMode: sqlMode)
         let verb = words.next()
@@ -101,14 +102,14 @@ public enum IdempotentDefinitions {
     }
 }
 
-/// Statements about accounts that the server writes itself (sql/sql_acl.cc).
+/// Repairs the account statements that the server generates without escaping names (sql/sql_acl.cc).
 private enum AccountStatement {
-    /// What stands around the names.
+    /// The fixed text around the quoted names, for each generated account statement.
     private static let forms = [
         ["SET PASSWORD FOR '", "'@'", "'='", "'"], ["SET DEFAULT ROLE '", "' FOR '", "'@'", "'"],
     ].map { $0.map { Array($0.utf8) } }
 
-    /// - Returns: the statement with the quotes doubled that belong to names; nil when there are none.
+    /// - Returns: The statement with the quotes inside names escaped; nil if there are none.
     static func quoted(_ text: ByteBufferView) -> [UInt8]? {
         for form in forms where text.starts(with: form[0]) {
             var output = form[0]
@@ -130,20 +131,21 @@ private enum AccountStatement {
     }
 }
 
-/// CREATE TABLE, ALTER TABLE and CREATE INDEX.
+/// Removes leader-specific options from CREATE TABLE, ALTER TABLE and CREATE INDEX.
 private enum TableStatement {
-    /// May stand before TABLE or INDEX.
+    /// Keywords that may precede TABLE or INDEX.
     private static let attributes: Set<String> = ["fulltext", "ignore", "online", "or", "replace", "spatial", "unique"]
-    /// `ALGORITHM=INPLACE` and its like say that the statement must fail rather than be done otherwise.
+    /// The ALGORITHM and LOCK values that make a statement fail if the server cannot honour them.
     private static let conditions: [String: Set<String>] = [
         "algorithm": ["inplace", "instant", "nocopy"], "lock": ["none", "shared"],
     ]
 
-    /// Takes the place of a folder, with the same commas around it. It means something for MERGE tables only, and those have no folder.
+    /// Replaces a DIRECTORY option, so that the commas around it stay valid. It only affects MERGE tables, which have
+    /// no such option.
     private static let neutralOption = "INSERT_METHOD=NO"
 
-    /// - Returns: the statement without `DATA DIRECTORY = '…'` and `INDEX DIRECTORY = '…'`, and with DEFAULT for each condition; nil when it
-    ///   has neither.
+    /// - Returns: The statement without `DATA DIRECTORY` and `INDEX DIRECTORY`, and with DEFAULT for a strict ALGORITHM
+    ///   or LOCK; nil if it has none of these.
     static func adapted(_ text: ByteBufferView, _ sqlMode: UInt64) -> [UInt8]? {
         var words = SQLWords(text, sqlMode: sqlMode)
         guard let verb = words.next(), verb == "create" || verb == "alter" else { return nil }
@@ -153,11 +155,11 @@ private enum TableStatement {
         var output: [UInt8] = []
         var copied = text.startIndex
         var before: (word: String, start: Int, end: Int) = (verb, text.startIndex, words.index)
-        // The options of a partition have no commas, and are fewer.
+        // Partition options have no commas and do not allow INSERT_METHOD, so they get no replacement.
         var isInPartition = false
         while let word = words.next(passing: true) {
             let start = words.wordStart
-            // Not in a list of columns.
+            // Only spaces or `=` may separate an option's two words, which rules out a column list.
             let between = text[before.end..<start]
             let isNext = between.allSatisfy { $0 == 0x20 || 0x09...0x0D ~= $0 || $0 == UInt8(ascii: "=") }
             if word == "partition" { isInPartition = true }

@@ -2,11 +2,11 @@ import ClusterCore
 import NIOCore
 
 extension LoggedChange {
-    /// Reads what a killed server may lack of a transaction, or what tells of that. Nil for ordinary transactions.
+    /// Classifies a transaction whose effect a killed server may have lost, or that is evidence of such a loss. Nil for
+    /// ordinary transactions.
     ///
-    /// - Parameters:
-    ///   - events: A whole transaction, or the beginning of a large one.
-    ///   - sequences: All that the server has.
+    /// - Parameter events: A whole transaction, or the start of a large one.
+    /// - Parameter sequences: All SEQUENCE tables of the server.
     public init?(_ events: ByteBuffer, sequences: Set<TableName> = []) {
         var rest = events
         guard let header = BinlogEventHeader(rest, at: rest.readerIndex), header.length >= BinlogEventHeader.bytes,
@@ -32,7 +32,8 @@ extension LoggedChange {
         }
     }
 
-    /// The agent logs what a server has changed in its accounts as statements about these tables.
+    /// Whether the events start with one of the statements on `mysql` grant tables with which the agent logs account
+    /// changes.
     private static func concernsAccounts(_ events: ByteBuffer) -> Bool {
         guard let header = BinlogEventHeader(events, at: events.readerIndex), header.type == .query,
             let event = events.getSlice(at: events.readerIndex, length: Int(header.length)),
@@ -61,7 +62,7 @@ extension LoggedChange {
         return (header, event)
     }
 
-    /// `XA END …` comes behind the rows.
+    /// Finds a prepared XA transaction's XID in the `XA END …` statement that follows its rows.
     private init?(preparedIn events: ByteBuffer) {
         var rest = events
         while let event = Self.next(in: &rest) {
@@ -75,7 +76,7 @@ extension LoggedChange {
         return nil
     }
 
-    /// - Parameter fills: whether rows may follow the definition.
+    /// - Parameter fills: Whether rows may follow the DDL statement, as with CREATE TABLE … SELECT.
     private init?(_ text: ByteBufferView, schema: String, _ words: SQLWords, fills: Bool) {
         var words = words
         let verb = words.next()
@@ -115,7 +116,8 @@ extension LoggedChange {
         }
     }
 
-    /// False for a role and for PROXY. Only their administrators may grant them, so the agent cannot repeat the statement.
+    /// False for a GRANT or REVOKE of a role or of PROXY. Only their administrators may grant those, so the agent
+    /// cannot repeat the statement.
     private static func isAboutPrivileges(_ words: inout SQLWords) -> Bool {
         var word = words.next(passing: true)
         if word == "proxy" { return false }
@@ -130,7 +132,7 @@ extension LoggedChange {
         "table", "tables", "trigger", "user", "view",
     ]
 
-    /// The kind of object: behind `OR REPLACE`, ``DEFINER=`a`@`b` `` and the like.
+    /// Reads a DDL statement's object type, skipping `OR REPLACE`, ``DEFINER=`a`@`b` `` and the like.
     private static func object(_ words: inout SQLWords) -> String? {
         while let word = words.next(passing: true) {
             if objects.contains(word) { return word }
@@ -138,7 +140,7 @@ extension LoggedChange {
         return nil
     }
 
-    /// The names behind the kind of object, of which there may be several: `a TO b, shop.c TO d`.
+    /// Reads the names after a DDL statement's object type. There may be several: `a TO b, shop.c TO d`.
     private static func names(_ words: inout SQLWords, in schema: String) -> [TableName] {
         for word in ["body", "if", "not", "exists"] { words.pass(word) }
         var names: [TableName] = []

@@ -1,20 +1,20 @@
 import NIOCore
 
-/// A definition (DDL) as the server logs it: a transaction with one statement, and nothing else.
+/// A DDL statement as the server logs it: a transaction with a single QUERY event.
 public struct LoggedDefinition: Sendable {
-    /// In which it ran.
+    /// The default schema in which the statement ran.
     public let schema: String
-    /// As the server counts it: a bit for each mode.
+    /// The statement's `sql_mode`, as MariaDB's bit mask.
     public let sqlMode: UInt64
     public let text: String
 
-    /// - Parameter events: a whole transaction. Nil if it is no definition, or one that failed.
+    /// Parses a whole transaction. Nil unless it is a DDL statement that succeeded.
     public init?(_ events: ByteBuffer) {
         guard let event = Self.event(in: events), let query = QueryEvent(event), query.error == 0 else { return nil }
         (schema, sqlMode, text) = (query.schema, query.sqlMode, query.text)
     }
 
-    /// - Returns: the QUERY event, with its header and checksum.
+    /// The QUERY event of a standalone DDL transaction; nil for any other transaction.
     static func event(in events: ByteBuffer) -> ByteBuffer? {
         guard let header = BinlogEventHeader(events, at: events.readerIndex), header.type == .gtid,
             header.length >= BinlogEventHeader.bytes,

@@ -1,15 +1,15 @@
 import ClusterCore
 import NIOCore
 
-/// What a follower needs of a transaction.
+/// Removes from a transaction the events that a follower must not apply:
 ///
-/// - Not the changes of tables that each server fills by itself, like the statistics of its optimizer. Followers have other rows in them:
-///   the first `DELETE` would stop replication (error 1032).
-/// - Not the maps of tables that have no rows after them. Of a statement that was rolled back after it had used a sequence, the server logs
-///   such maps with a later transaction, when the tables may be gone.
-/// - Nothing of `FLUSH GLOBAL STATUS`, which older releases do not know.
-/// - Nothing of a transaction that was rolled back, which the server logs if it has made a temporary table. A follower would not wait for
-///   the transactions before it, and say that it has them (`gtid_slave_pos`) before it does.
+/// - Changes to server-local tables, such as optimizer statistics. Followers have different rows there, so the first
+///   `DELETE` would stop replication (error 1032).
+/// - Table maps without rows. If a statement is rolled back after using a sequence, the server logs such maps with a
+///   later transaction, when the tables may be gone.
+/// - `FLUSH GLOBAL STATUS`, which older releases do not support.
+/// - A rolled-back transaction, which the server logs if it created a temporary table. A follower would not wait for
+///   earlier transactions, and would report them in `gtid_slave_pos` too soon.
 public enum NeededEvents {
     private static let schema = "mysql"
     private static let names: Set<String> = [
@@ -17,20 +17,20 @@ public enum NeededEvents {
         "plugin",
         "slow_log", "table_stats",
     ]
-    /// Changes nothing, and a follower writes it to its binary log, which therefore has every GTID.
+    /// A no-op statement that a follower still writes to its binary log, so that the log has every GTID.
     public static let placeholder = "CREATE DATABASE IF NOT EXISTS `mysql`"
 
-    /// Nil when a follower needs the whole transaction, as nearly always, or when it cannot be read. One of which nothing is needed becomes
-    /// one that changes nothing.
+    /// Returns the filtered transaction, or a no-op with its GTID if nothing remains. Nil if a follower needs all of
+    /// it, as is usual, or if it cannot be parsed.
     ///
-    /// - Parameter tables: those of which the follower cannot take any rows.
+    /// - Parameter tables: Further tables whose rows the follower must not apply.
     public static func of(_ events: ByteBuffer, without tables: Set<TableName> = []) -> ByteBuffer? {
         var privateIDs: Set<UInt64> = []
         var tableIDs = TableIDs()
         var kept = ByteBuffer()
         var (changes, statements) = (0, 0)
         var isRolledBack = false
-        /// Where the present statement begins in `kept`; nil once it has rows.
+        /// The offset in `kept` at which the current statement starts; nil once it has rows.
         var statement: Int?
         var (hasMaps, isCut) = (false, false)
         func endStatement() {
@@ -77,7 +77,7 @@ public enum NeededEvents {
             kept.writeImmutableBuffer(event)
         }
         guard let last else { return nil }
-        // Rows are of tables that can roll back; statements may be of others.
+        // A rollback undoes all logged rows, but logged statements may have changed non-transactional tables.
         if isRolledBack, statements == 0 { return empty(like: events, endingAt: last) }
         guard !privateIDs.isEmpty || isCut else { return nil }
         return changes + statements > 0 ? kept : empty(like: events, endingAt: last)
@@ -91,7 +91,7 @@ public enum NeededEvents {
         return empty(like: events, endingAt: header)
     }
 
-    /// As the server writes these statements.
+    /// Matches SAVEPOINT and ROLLBACK TO in the exact form in which the server logs them.
     private static func isSavepoint(_ text: String?) -> Bool {
         text?.hasPrefix("SAVEPOINT `") ?? false || text?.hasPrefix("ROLLBACK TO `") ?? false
     }
@@ -107,12 +107,13 @@ public enum NeededEvents {
                 at: events.readerIndex + BinlogEventHeader.bytes, length: Int(header.length) - BinlogEventHeader.bytes),
             let gtid = GTIDEvent(header: header, body: body)?.gtid
         else { return nil }
-        // A new event: what follows the flags depends on them, and on the release.
+        // Build a new GTID event, because the original's trailing fields depend on its flags and on the release.
         var head = ByteBuffer()
         let flags: GTIDEvent.Flags = [.standalone, .ddl]
         head.writeMultipleIntegers(gtid.sequence, gtid.domain, flags.rawValue, endianness: .little)
         head.writeRepeatingByte(0, count: 6)
-        // Thread, duration, length of the schema's name, error, length of the status variables; the schema's name ends with a NUL.
+        // The QUERY post-header, all zero: thread id, duration, schema name length, error code, status variables
+        // length, and the NUL after the schema.
         var query = ByteBuffer()
         query.writeMultipleIntegers(UInt32(0), UInt32(0), UInt8(0), UInt16(0), UInt16(0), UInt8(0), endianness: .little)
         query.writeString(placeholder)

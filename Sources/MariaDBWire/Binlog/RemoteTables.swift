@@ -10,8 +10,8 @@ public struct RemoteTables: Sendable {
 
     public init(_ names: Set<TableName> = []) { self.names = names }
 
-    /// Takes in the next transaction of the log.
-    /// - Returns: whether it truncates a remote table.
+    /// Updates the set of remote tables from the log's next transaction.
+    /// - Returns: Whether the transaction truncates a remote table.
     public mutating func update(with events: ByteBuffer) -> Bool {
         guard let event = LoggedDefinition.event(in: events), let query = QueryEvent(event), query.error == 0,
             let change = LoggedChange(events)
@@ -25,7 +25,7 @@ public struct RemoteTables: Sendable {
         case "truncate": return names.contains(table)
         case "drop": names.subtract(tables)
         case "rename":
-            // `a TO b, c TO d`, in which TO counts as a name.
+            // In `RENAME TABLE a TO b, c TO d`, each TO was parsed as a name too.
             for start in stride(from: 0, to: tables.count - 2, by: 3) { moveName(tables[start], to: tables[start + 2]) }
         default: define(table, &words, schema: query.schema)
         }
@@ -41,7 +41,7 @@ public struct RemoteTables: Sendable {
             switch word {
             case "not" where words.next(is: "exists"): keepsExisting = true
             case "engine":
-                // Without the sign, it may be the name of a column.
+                // Without `=`, "engine" may be a column name.
                 let isOption = words.pass("=" as Unicode.Scalar)
                 var ahead = words
                 let isKnown = ahead.name().map { Self.engines.contains($0.lowercased()) } ?? false

@@ -22,7 +22,7 @@ struct RowTransaction {
     /// An insert without foreign key checks and unique checks can put the whole transaction into InnoDB's bulk mode.
     private static let bulkInsertFlags: UInt16 = 0x02 | 0x04
 
-    /// Nil for any other transaction, and for bytes that cannot be decoded.
+    /// Nil unless the events decode as a transaction that only changes rows of transactional tables.
     init?(_ events: ByteBuffer) {
         var rest = events
         guard let first = Event(from: &rest), let head = GTIDEvent(header: first.header, body: first.body),

@@ -14,10 +14,10 @@ struct SQLWords {
 
     /// Where the last word begins.
     private(set) var wordStart: ByteBufferView.Index
-    /// Behind what was read.
+    /// The index just after the last token read.
     var index: ByteBufferView.Index { start + scanner.position }
 
-    /// - Parameter passing: whether to look behind signs and quoted names.
+    /// - Parameter passing: Whether to skip symbols, literals and quoted names to reach the next word.
     mutating func next(passing: Bool = false) -> String? {
         while passing, take({ $0 != .word }) != nil {}
         guard let token = take({ $0 == .word }) else { return nil }
@@ -25,16 +25,16 @@ struct SQLWords {
         return scanner.text(of: token).lowercased()
     }
 
-    /// Passes that word if it is the next one.
+    /// Skips `word` if it comes next, and returns whether it did.
     mutating func pass(_ word: String) {
         var ahead = self
         if ahead.next() == word { self = ahead }
     }
 
-    /// Passes this sign if it comes next.
+    /// Skips this symbol if it comes next, and returns whether it did.
     mutating func pass(_ sign: Unicode.Scalar) -> Bool { take { $0 == .symbol(UInt8(ascii: sign)) } != nil }
 
-    /// Passes `= '…'`.
+    /// Skips an option's string value: `= '…'`.
     mutating func passString() -> Bool {
         _ = pass("=" as Unicode.Scalar)
         return take { $0 == .string } != nil

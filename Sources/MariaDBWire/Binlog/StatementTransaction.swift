@@ -5,7 +5,7 @@ import NIOCore
 ///
 /// Followers log rows. So a statement that changes none there, or only those of a temporary table, leaves no trace in their binary logs.
 public enum StatementTransaction {
-    /// - Parameter events: a whole transaction. False if it cannot be read.
+    /// Whether a whole transaction is logged as statements only. False if it cannot be parsed.
     public static func isWhole(_ events: ByteBuffer) -> Bool {
         var rest = events
         var hasStatement = false

@@ -1,8 +1,8 @@
 import ClusterCore
 import NIOCore
 
-/// Which table the row events behind it are about. After the header: table id (6 bytes), flags (2), then schema and table, each with its length
-/// before and a NUL behind.
+/// A TABLE_MAP event, which names the table of the rows events that follow. After the header: table id (6 bytes), flags
+/// (2), then schema and table, each with a length prefix and a trailing NUL.
 struct TableMapEvent {
     var id: UInt64
     var table: TableName
@@ -18,7 +18,7 @@ struct TableMapEvent {
         (self.id, table) = (id, TableName(schema: schema, name: name))
     }
 
-    /// Of a table map or an event with rows.
+    /// The table id in a TABLE_MAP or rows event.
     static func id(in event: ByteBuffer) -> UInt64? {
         event.getMultipleIntegers(
             at: event.readerIndex + BinlogEventHeader.bytes, endianness: .little, as: (UInt32, UInt16).self
@@ -27,21 +27,22 @@ struct TableMapEvent {
 }
 
 extension BinlogEventType {
-    /// Also MariaDB's compressed ones, 166 to 171.
+    /// Whether this is a rows event, including MariaDB's compressed types 166 to 171.
     var hasRows: Bool { (23...25).contains(rawValue) || (30...32).contains(rawValue) || (166...171).contains(rawValue) }
 }
 
-/// Tells which table the events of a transaction are about, one after the other.
+/// Finds the table id of each event of a transaction in turn, including fragmented rows events.
 struct TableIDs {
-    /// Of the large event whose parts are being read.
+    /// The table id of the fragmented rows event that is being read.
     private var parted: UInt64?
 
-    /// Nil for events that are neither maps nor rows.
+    /// The event's table id; nil unless it is a TABLE_MAP or rows event.
     mutating func next(_ type: BinlogEventType, _ event: ByteBuffer) -> UInt64? {
         guard type == .partialRows else {
             return type == .tableMap || type.hasRows ? TableMapEvent.id(in: event) : nil
         }
-        // How many parts there are (4 bytes), this one's number (4), and flags. The first goes on with a size (8) and the large event.
+        // A fragment has the fragment count (4 bytes), its own number (4) and flags. The first continues with a size
+        // (8) and the original event.
         var rest = event
         if rest.readSlice(length: BinlogEventHeader.bytes + 4) != nil,
             let (number, flags) = rest.readMultipleIntegers(endianness: .little, as: (UInt32, UInt8).self), number == 1,
@@ -53,9 +54,9 @@ struct TableIDs {
     }
 }
 
-/// The rows that a transaction has written to some of its tables.
+/// Extracts the row changes to selected tables from a transaction.
 public enum RowsOfTables {
-    /// - Returns: the maps and the rows, and whose they are; nil when there are none.
+    /// - Returns: The TABLE_MAP and rows events for `tables`, and which of the tables occur; nil if none does.
     public static func of(_ tables: Set<TableName>, in events: ByteBuffer) -> (
         events: ByteBuffer, found: Set<TableName>
     )? {

@@ -1,7 +1,7 @@
 import ClusterCore
 import NIOCore
 
-/// What a transaction did, for people who look for it.
+/// Describes a transaction in readable lines, for an operator who searches the log.
 public enum TransactionSummary {
     /// The text of its statements; for changed rows, the kind of change and the table: `DELETE shop.orders`.
     ///

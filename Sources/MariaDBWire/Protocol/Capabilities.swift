@@ -26,7 +26,7 @@
     @inlinable package static var sessionTracking: Self { Self(rawValue: 1 << 23) }
     @inlinable package static var deprecateEOF: Self { Self(rawValue: 1 << 24) }
 
-    // MariaDB's own.
+    // MariaDB's extended capabilities.
     @inlinable package static var progress: Self { Self(rawValue: 1 << 32) }
     @inlinable package static var bulkExecute: Self { Self(rawValue: 1 << 34) }
     @inlinable package static var extendedMetadata: Self { Self(rawValue: 1 << 35) }

@@ -4,7 +4,7 @@ import NIOCore
 package struct HandshakeV10: Equatable, Sendable {
     package var serverVersion: String
     package var connectionID: UInt32
-    /// 20 bytes, without NULs inside.
+    /// The authentication challenge: 20 bytes, none of them NUL.
     package var salt: [UInt8]
     package var capabilities: Capabilities
     package var characterSet: UInt8 = 45
@@ -40,7 +40,7 @@ package struct HandshakeV10: Equatable, Sendable {
         self.connectionID = connectionID
         salt = Array((first + second).prefix(Self.saltBytes))
         let flags = Capabilities(rawValue: UInt64(low) | UInt64(high) << 16)
-        // MySQL leaves these bytes without a meaning.
+        // In a MySQL server's greeting, the extended capability bytes are unused filler.
         let isMariaDB = !flags.contains(.longPassword)
         capabilities = isMariaDB ? flags.union(Capabilities(rawValue: UInt64(extended) << 32)) : flags
         self.characterSet = characterSet

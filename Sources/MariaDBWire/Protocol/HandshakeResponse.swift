@@ -51,7 +51,7 @@ package struct HandshakeResponse: Equatable, Sendable {
         if capabilities.contains(.connectAttributes) { attributes = Self.readAttributes(bytes) }
     }
 
-    /// Attributes that are not whole are not passed on.
+    /// The connection attributes with their length prefix; nil if they are truncated.
     private static func readAttributes(_ rest: ByteBuffer) -> ByteBuffer? {
         var bytes = rest
         guard bytes.readLengthEncodedSlice() != nil else { return nil }
@@ -67,7 +67,7 @@ package struct HandshakeResponse: Equatable, Sendable {
         return bytes.readNullTerminatedSlice()
     }
 
-    /// The request for TLS that stands before the answer itself: what both have in common at their beginning.
+    /// Writes the SSL request, which is the fixed 32-byte start of the handshake response.
     package func writeTLSRequest(to buffer: inout ByteBuffer) { writeHead(to: &buffer) }
 
     /// The capabilities must agree with the fields: a database and attributes are written when their flags are set.

@@ -1,7 +1,7 @@
 import NIOCore
 
-/// Length-encoded integers and strings, NUL-terminated strings: the protocol's building stones. Readers return nil when
-/// the bytes do not hold the value and leave the reader index where it was.
+/// The protocol's length-encoded integers and strings, and NUL-terminated strings. A failed read returns nil and does
+/// not move the reader index.
 extension ByteBuffer {
     package mutating func readLengthEncodedInteger() -> UInt64? {
         guard let first = getInteger(at: readerIndex, as: UInt8.self) else { return nil }

@@ -11,7 +11,7 @@ package enum NativePassword {
         return zip(once, mask).map { $0 ^ $1 }
     }
 
-    /// Whether `reply` was made from `password` and `salt`; takes the same time wherever they differ.
+    /// Whether `reply` was computed from `password` and `salt`. The comparison takes constant time.
     package static func verify(reply: [UInt8], password: String, salt: [UInt8]) -> Bool {
         let expected = self.reply(password: password, salt: salt)
         guard expected.count == reply.count else { return false }
@@ -24,13 +24,13 @@ package enum NativePassword {
         return (0..<HandshakeV10.saltBytes).map { _ in UInt8.random(in: 1...127, using: &generator) }
     }
 
-    /// The reply of someone who knows SHA1(password) alone, as a proxy does that has seen the client's.
+    /// Computes the scramble from SHA1(password) alone, which the proxy recovers from the client's login.
     package static func reply(passwordDigest: [UInt8], salt: [UInt8]) -> [UInt8] {
         zip(passwordDigest, sha1(salt + sha1(passwordDigest))).map { $0 ^ $1 }
     }
 
-    /// SHA1(password), recovered from a client's reply with the stored SHA1(SHA1(password)); nil when the reply was made
-    /// from another password. Takes the same time wherever they differ.
+    /// Recovers SHA1(password) from a client's scramble and the stored SHA1(SHA1(password)); nil if the password is
+    /// wrong. The comparison takes constant time.
     package static func passwordDigest(reply: [UInt8], stored: [UInt8], salt: [UInt8]) -> [UInt8]? {
         guard reply.count == 20, stored.count == 20 else { return nil }
         let digest = zip(reply, sha1(salt + stored)).map { $0 ^ $1 }
@@ -38,17 +38,17 @@ package enum NativePassword {
         return difference == 0 ? digest : nil
     }
 
-    /// What MariaDB's clients of 11.4 and later accept instead of a certificate that an authority has signed: the server shows that
-    /// it knows the password and has sent this certificate. It comes as the message in the OK of the login.
+    /// The proof that MariaDB clients from 11.4 on accept instead of a CA-signed certificate: it shows that the server
+    /// knows the password hash and sent this certificate. It is the info message of the login's OK packet.
     ///
-    /// - Parameter certificate: the SHA-256 of its DER form.
+    /// - Parameter certificate: The SHA-256 of the certificate's DER form.
     package static func proof(stored: [UInt8], salt: [UInt8], certificate: [UInt8]) -> String {
         "\u{1}" + hexadecimal(Digest.sha256(stored, salt, certificate))
     }
 
     package static func stored(passwordDigest: [UInt8]) -> [UInt8] { sha1(passwordDigest) }
 
-    /// As the server stores it, and its function `PASSWORD` gives it.
+    /// The password hash as the server stores it, and as `PASSWORD()` returns it.
     package static func stored(_ password: String) -> String { "*" + hexadecimal(sha1(sha1(Array(password.utf8)))) }
 
     private static func hexadecimal(_ bytes: [UInt8]) -> String {

@@ -31,7 +31,7 @@ extension ByteBuffer {
 
 /// One logical packet, its continuation frames joined.
 package struct Packet: Equatable {
-    /// The number of its last frame; the answer carries the next one.
+    /// The sequence number of the packet's last frame. The response carries the next number.
     package var sequence: UInt8
     package var payload: ByteBuffer
 }

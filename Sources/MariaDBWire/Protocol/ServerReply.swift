@@ -1,10 +1,10 @@
 import NIOCore
 
-/// An ERR packet: MariaDB's own account of a failure.
+/// An ERR packet: an error as MariaDB reports it.
 public struct ServerError: Error, Equatable, Sendable, CustomStringConvertible {
     /// MariaDB's errno, for example 1045.
     public let code: UInt16
-    /// Five characters, `HY000` when the server gave none.
+    /// The five-character SQLSTATE; `HY000` if the server sent none.
     public let sqlState: String
     public let message: String
 
@@ -41,13 +41,13 @@ public struct ServerError: Error, Equatable, Sendable, CustomStringConvertible {
     }
 }
 
-/// The first byte tells what an answer is.
+/// The kind of a response packet, determined by its first byte.
 enum ServerReply: Equatable {
     case ok
     case error(ServerError)
-    /// Also the end of a result set's columns or rows.
+    /// An EOF packet, which also ends a result set's columns or rows.
     case eof
-    /// Whatever else: a column count, a row, an event.
+    /// Any other packet: a column count, a row or a binlog event.
     case other
 
     init(_ payload: ByteBuffer) throws(WireError) {
@@ -62,7 +62,7 @@ enum ServerReply: Equatable {
         }
     }
 
-    /// An OK packet that says nothing: no rows, autocommit.
+    /// The payload of a minimal OK packet: no affected rows, autocommit on.
     static func writeOK(to buffer: inout ByteBuffer) { buffer.writeBytes([0x00, 0x00, 0x00, 0x02, 0x00, 0x00, 0x00]) }
     static func writeEOF(to buffer: inout ByteBuffer) { buffer.writeBytes([0xFE, 0x00, 0x00, 0x02, 0x00]) }
 }

@@ -1,11 +1,11 @@
 import NIOCore
 
-/// A small result set in the text protocol, as the two handshakes exchange them. Values are text, nil for NULL.
+/// A small result set in the text protocol, as primary and replica exchange before a binlog dump. NULL is nil.
 struct TextResultSet: Equatable {
     var columns: [String]
     var rows: [[String?]]
 
-    /// The packets of the set, EOF packets included, each handed to `emit`.
+    /// Passes each packet payload of the result set to `emit`, including the EOF packets.
     func write(allocator: ByteBufferAllocator, emit: (ByteBuffer) -> Void) {
         var packet = allocator.buffer(capacity: 64)
         packet.writeLengthEncodedInteger(UInt64(columns.count))
@@ -50,14 +50,14 @@ struct QueryAnswerReader {
         case columnsEnd
         case rows
     }
-    /// More than the handshakes ever see; a peer that sends more is refused.
+    /// Result set limits, far above what a replication handshake needs. A peer that exceeds them is refused.
     static let columnsMax = 64
     static let rowsMax = 10_000
 
     private var state = State.first
     private var set = TextResultSet(columns: [], rows: [])
 
-    /// Takes the next packet; the answer once it is whole. An OK packet is an empty result set.
+    /// Consumes the next packet, and returns the result once it is complete. An OK packet is an empty result set.
     mutating func receive(_ payload: ByteBuffer) throws(WireError) -> Answer? {
         let reply = try ServerReply(payload)
         if case .error(let error) = reply { return .error(error) }

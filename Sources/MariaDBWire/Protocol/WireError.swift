@@ -1,11 +1,11 @@
-/// Bytes of a peer that are not what the protocol says. Internal: the public errors of the two halves carry its text.
+/// A protocol violation by a peer. Public errors, such as ``BinlogSourceError``, carry only its text.
 package struct WireError: Error, Equatable, CustomStringConvertible {
     package enum Kind: Equatable {
         /// A packet announces more bytes than this phase allows.
         case packetTooLarge(bytes: Int, max: Int)
         /// A packet ends before the field, or the field has no valid value.
         case malformed(String)
-        /// A packet that has no place in this phase.
+        /// A packet that is not valid in this protocol phase.
         case unexpected(String)
     }
     package let kind: Kind

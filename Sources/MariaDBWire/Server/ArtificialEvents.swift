@@ -1,12 +1,12 @@
 import NIOCore
 
-/// The events that a primary makes up for one connection. They carry its own server id: one with the replica's crashes
-/// a replica that applies in parallel. Their `log_pos` of 0 leaves the replica's position where it is.
+/// Builds the events that a primary generates for each dump connection. They carry the primary's server id, because the
+/// replica's id would crash a parallel replica. Their `log_pos` of 0 leaves the replica's position unchanged.
 struct ArtificialEvents {
     let serverID: UInt32
     let serverVersion: String
 
-    /// What the stream begins with: the file it claims to read, from its first event on.
+    /// The ROTATE event that starts a stream and names its nominal binlog file.
     func rotate(file: String, position: UInt64) -> ByteBuffer {
         event(.rotate, flags: BinlogEventHeader.artificialFlag) {
             $0.writeInteger(position, endianness: .little)
@@ -14,7 +14,8 @@ struct ArtificialEvents {
         }
     }
 
-    /// `created` is 0: otherwise the replica would take it for a restart and drop its temporary tables.
+    /// The FORMAT_DESCRIPTION event. `created` is 0; otherwise the replica would assume a restart and drop its
+    /// temporary tables.
     func formatDescription() -> ByteBuffer {
         event(.formatDescription, flags: 0) { body in
             body.writeInteger(UInt16(4), endianness: .little)
@@ -28,12 +29,12 @@ struct ArtificialEvents {
         }
     }
 
-    /// An empty list is enough.
+    /// An empty GTID_LIST event, which is all that a replica needs.
     func gtidList() -> ByteBuffer {
         event(.gtidList, flags: BinlogEventHeader.artificialFlag) { $0.writeInteger(UInt32(0), endianness: .little) }
     }
 
-    /// The position must not lie below the replica's. One of more than 32 bits stands in a sub-header
+    /// A HEARTBEAT event. Its position must not be below the replica's; one over 32 bits goes in a sub-header
     /// (sql/sql_repl.cc, send_heartbeat_event).
     func heartbeat(file: String, position: UInt64) -> ByteBuffer {
         let short = UInt32(exactly: position)

@@ -2,19 +2,19 @@ import ClusterCore
 import Logging
 import NIOCore
 
-/// A replica that is being streamed to. Bound to its event loop; all methods are for that loop.
+/// The binlog stream to one replica. Call all methods on its event loop.
 public final class BinlogReplicaSession: @unchecked Sendable {  // all state is confined to `eventLoop`
-    /// Where the replica wants to go on: the last transaction of each domain that it has.
+    /// The replica's start position: the last GTID that it has in each domain.
     public let position: GTIDPosition
     public let replicaServerID: UInt32
-    /// Without it the replica silently skips transactions that bear its own server id.
+    /// Without semi-sync, the replica silently skips transactions that carry its own server id.
     public let isSemiSync: Bool
     /// The thread id that the replica knows this connection by.
     public let connectionID: UInt32
     public let eventLoop: any EventLoop
 
-    /// The name of the one file that we claim to read. It never changes: a replica that sees another name than it has
-    /// noted takes its primary for crashed (sql/slave.cc, queue_event).
+    /// The nominal binlog file name. It never changes, because a replica that sees an unexpected name assumes that its
+    /// primary crashed (sql/slave.cc, queue_event).
     static let file = "wolfscale.000001"
 
     private let channel: any Channel
@@ -27,7 +27,7 @@ public final class BinlogReplicaSession: @unchecked Sendable {  // all state is 
     private var lastWrite: NIODeadline
     private var heartbeatTask: Scheduled<Void>?
     private(set) var isClosed = false
-    /// The channel may report itself writable in the middle of a flush: whoever flushes sees that afterwards by itself.
+    /// Suppresses writability callbacks during a flush. The caller checks ``isWritable`` afterwards anyway.
     private(set) var isFlushing = false
     /// Bytes of events that were sent, without their packets' headers.
     public private(set) var sentBytes: UInt64 = 0
@@ -51,7 +51,7 @@ public final class BinlogReplicaSession: @unchecked Sendable {  // all state is 
         pending = channel.allocator.buffer(capacity: 4096)
     }
 
-    /// What every stream begins with.
+    /// Sends the ROTATE, FORMAT_DESCRIPTION and GTID_LIST events that start every stream.
     func begin() {
         packetizer.writeArtificial(artificial.rotate(file: Self.file, position: 4), to: &pending)
         packetizer.writeArtificial(artificial.formatDescription(), to: &pending)
@@ -60,8 +60,9 @@ public final class BinlogReplicaSession: @unchecked Sendable {  // all state is 
         scheduleHeartbeat()
     }
 
-    /// The raw events of one whole transaction, or its next piece; pieces may be cut inside an event. Kept until
-    /// ``flush()``, or until they are many. Bytes that are no events close the session: the replica would stop for good at them.
+    /// Buffers a transaction's events, or their next fragment, which may end inside an event. They are sent on
+    /// ``flush()``, or when the buffer is full. Malformed events close the session, because they would stop the replica
+    /// permanently.
     public func send(events: ByteBuffer) {
         eventLoop.assertInEventLoop()
         guard !isClosed else { return }
@@ -101,8 +102,8 @@ public final class BinlogReplicaSession: @unchecked Sendable {  // all state is 
         channel.close(promise: nil)
     }
 
-    /// Ends the stream with an error. Errno 1236 makes the replica's I/O thread stop for good. Inside an event there is
-    /// no place for an error: then the connection is just closed.
+    /// Ends the stream with an error. Errno 1236 stops the replica's I/O thread permanently. In the middle of an event
+    /// no error can be sent, so the connection is just closed.
     public func close(error code: UInt16, sqlState: String, message: String) {
         eventLoop.assertInEventLoop()
         guard !isClosed else { return }
@@ -124,7 +125,7 @@ public final class BinlogReplicaSession: @unchecked Sendable {  // all state is 
         guard let heartbeat, !isClosed else { return }
         let delay = max(.milliseconds(1), lastWrite + heartbeat - eventLoop.now)
         heartbeatTask = eventLoop.assumeIsolated().scheduleTask(in: delay) { [self] in
-            // One that cannot be sent now waits for the next turn: between two pieces of an event it would break it.
+            // Skip a heartbeat that cannot be sent now. Between two fragments of an event it would corrupt the stream.
             if eventLoop.now - lastWrite >= heartbeat, packetizer.isAtBoundary, channel.isWritable {
                 let event = artificial.heartbeat(file: Self.file, position: packetizer.position)
                 packetizer.writeArtificial(event, to: &pending)

@@ -5,15 +5,16 @@ import NIOCore
 import NIOPosix
 import TLS
 
-/// What a ``BinlogServer`` tells its owner; always on the server's event loop.
+/// Receives the events of a ``BinlogServer``, always on the server's event loop.
 public protocol BinlogServerDelegate: AnyObject, Sendable {
-    /// A replica asks for everything after `position`. Send it whole transactions, in order; it may be at once.
+    /// A replica requests everything after `position`. Send it whole transactions in order; sending may start within
+    /// this call.
     func binlogServer(
         _ server: BinlogServer, opened session: BinlogReplicaSession, at position: GTIDPosition, replicaServerID: UInt32
     )
-    /// The replica takes more again, after ``BinlogReplicaSession/isWritable`` was false.
+    /// The replica can accept more events, after ``BinlogReplicaSession/isWritable`` was false.
     func binlogServer(_ server: BinlogServer, writable session: BinlogReplicaSession)
-    /// The replica is gone, by whichever side; the last call for this session.
+    /// Either side closed the replica's connection. No callback follows for this session.
     func binlogServer(_ server: BinlogServer, closed session: BinlogReplicaSession)
 }
 
@@ -27,21 +28,21 @@ public protocol BinlogServerDelegate: AnyObject, Sendable {
 public final class BinlogServer: @unchecked Sendable {  // all state is confined to `eventLoop`
     public struct Configuration: Sendable {
         public var host: String
-        /// 0 takes a free one, see ``BinlogServer/localPort``.
+        /// The listening port; 0 picks a free one (see ``BinlogServer/localPort``).
         public var port: Int
         /// What replicas log in with: CHANGE MASTER TO MASTER_USER, MASTER_PASSWORD.
         public var credentials: Credentials
         /// If set, replicas must use TLS: CHANGE MASTER TO MASTER_SSL=1.
         public var tls: ServerCertificate?
-        /// The agent's own, unlike that of every replica.
+        /// The agent's server id, which must differ from every replica's.
         public var serverID: UInt32
-        /// What replicas are told; its major version must be 10 or higher for them to use GTIDs.
+        /// The version announced to replicas. They only use GTIDs if its major version is 10 or higher.
         public var serverVersion: String
         /// How much ``BinlogReplicaSession/send(events:)`` collects, and how much may wait in the channel, before
         /// ``BinlogReplicaSession/isWritable`` turns false. One send may go beyond it by its own size.
         public var pendingBytesMax: Int
         public var connectionsMax: Int
-        /// From connecting to the request for the stream.
+        /// The time limit from accepting a connection to its COM_BINLOG_DUMP.
         public var loginTimeout: Duration
         public var logger: Logger
 
@@ -64,16 +65,17 @@ public final class BinlogServer: @unchecked Sendable {  // all state is confined
 
     public let configuration: Configuration
     public let eventLoop: any EventLoop
-    /// What replicas log in with now. Those that have logged in stay; see ``disconnectAll()``.
+    /// The credentials for new logins. A change does not affect connected replicas; see ``disconnectAll()``.
     public var credentials: Credentials { didSet { expectsOldLoginUntil = .now() + .seconds(5) } }
-    /// A replica whose login was ended tries it again until it is stopped.
+    /// Until this deadline, failed logins are expected: after a change of credentials, a replica retries the old ones
+    /// until it is stopped.
     private(set) var expectsOldLoginUntil = NIODeadline.distantPast
     weak var delegate: (any BinlogServerDelegate)?
     private var listener: (any Channel)?
     private var connections: [UInt32: ReplicaConnection] = [:]
     private var lastConnectionID: UInt32 = 0
 
-    /// Without a listener, for tests; others ``start(_:on:delegate:)``.
+    /// Creates a server without a listener, for tests. Use ``start(_:on:delegate:)`` otherwise.
     init(_ configuration: Configuration, eventLoop: any EventLoop, delegate: any BinlogServerDelegate) {
         self.configuration = configuration
         self.eventLoop = eventLoop
@@ -103,7 +105,6 @@ public final class BinlogServer: @unchecked Sendable {  // all state is confined
             }
     }
 
-    /// The port that it listens on.
     public var localPort: Int { listener?.localAddress?.port ?? configuration.port }
 
     /// Ends all sessions and stops listening.
@@ -115,7 +116,7 @@ public final class BinlogServer: @unchecked Sendable {  // all state is confined
         return listener.close()
     }
 
-    /// Ends every connection; whoever still has a valid login may connect again.
+    /// Closes every connection. Replicas with valid credentials may reconnect.
     public func disconnectAll() {
         eventLoop.assertInEventLoop()
         for connection in connections.values { connection.close() }

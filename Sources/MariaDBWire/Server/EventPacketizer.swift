@@ -1,13 +1,13 @@
 import NIOCore
 
-/// Makes binlog packets of a stream of events that may be cut anywhere. An event's length stands in its first 19 bytes,
-/// so that the frame's header can be written before the rest is there, and no event is ever held.
+/// Wraps a stream of binlog events, split at arbitrary points, in protocol packets. An event's length is in its 19-byte
+/// header, so the packet header is written before the rest arrives, and no event is buffered.
 struct EventPacketizer {
     private let semiSync: Bool
-    /// The number of the next frame.
+    /// The sequence number of the next packet.
     private(set) var sequence: UInt8
-    /// The replica's position in the file that we claim to read, as it computes it itself (sql/slave.cc, queue_event):
-    /// an event's length further, or at the event's own `log_pos` when that is higher.
+    /// The replica's position in the nominal binlog file, computed as the replica does (sql/slave.cc, queue_event):
+    /// each event advances it by its length, or to its `log_pos` if that is higher.
     private(set) var position: UInt64 = 4
     /// The first bytes of an event whose header is not complete.
     private var head = ByteBuffer()
@@ -21,7 +21,7 @@ struct EventPacketizer {
         self.sequence = sequence
     }
 
-    /// Between two events: only then may something else be sent.
+    /// Whether the stream is between two events. Only then may a heartbeat or an error be sent.
     var isAtBoundary: Bool { eventBytesLeft == 0 && head.readableBytes == 0 }
     private var prefixBytes: Int { semiSync ? 3 : 1 }
 
@@ -40,7 +40,7 @@ struct EventPacketizer {
         }
     }
 
-    /// Appends an event that is ours and whole; it does not move the replica's position.
+    /// Appends a complete artificial event, which does not advance the replica's position.
     mutating func writeArtificial(_ event: ByteBuffer, to output: inout ByteBuffer) {
         precondition(isAtBoundary, "an artificial event inside another event")
         beginPacket(eventBytes: event.readableBytes, to: &output)

@@ -1,23 +1,23 @@
 import ClusterCore
 import NIOCore
 
-/// What a MariaDB replica asks before it is streamed to, and the answers, without I/O.
+/// Answers the commands that a MariaDB replica sends before its binlog dump. It does no I/O.
 struct ReplicaCommands {
-    /// What the replica has said of itself so far.
+    /// The dump parameters that the replica has set so far.
     struct Request: Equatable {
         var position: GTIDPosition?
         var serverID: UInt32 = 0
         var semiSync = false
-        /// Nil: it wants no heartbeats.
+        /// The requested heartbeat period; nil for no heartbeats.
         var heartbeat: Duration?
-        /// The file it has last read of, by its own account; empty at first.
+        /// The binlog file name in COM_BINLOG_DUMP; empty on the replica's first connection.
         var file = ""
     }
     enum Reply: Equatable {
         case ok
         case rows(TextResultSet)
         case error(ServerError)
-        /// Close that connection, answer OK.
+        /// Close the connection that a KILL names, and respond with OK.
         case kill(connectionID: UInt32)
         case stream(Request)
         case quit
@@ -28,7 +28,7 @@ struct ReplicaCommands {
 
     init(serverID: UInt32) { self.serverID = serverID }
 
-    /// - Parameter unixTime: seconds, for the replica's account of its lag.
+    /// - Parameter unixTime: The current time in seconds, from which the replica computes its lag.
     mutating func receive(_ payload: ByteBuffer, unixTime: Int) -> Reply {
         var bytes = payload
         switch bytes.readInteger(as: UInt8.self) {

@@ -19,7 +19,7 @@ final class ReplicaConnection: ChannelInboundHandler {
         case streaming(BinlogReplicaSession)
         case closed
     }
-    /// A replica's packets are all short; what announces more is no replica.
+    /// The size limit for incoming packets. A real replica only sends short ones.
     private static let packetBytesMax = 64 * 1024
 
     private let server: BinlogServer
@@ -103,7 +103,7 @@ final class ReplicaConnection: ChannelInboundHandler {
             state = .commands(commands)
             answer(reply, after: packet.sequence)
         case .streaming:
-            // A replica that was not asked for acknowledgements may say goodbye.
+            // No semi-sync ACKs are requested, so the only packet to expect during the dump is COM_QUIT.
             if packet.payload.getInteger(at: packet.payload.readerIndex, as: UInt8.self) == Command.quit { close() }
         case .closed: break
         }

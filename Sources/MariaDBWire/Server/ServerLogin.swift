@@ -1,6 +1,7 @@
 import NIOCore
 
-/// The server's side of the login, without I/O: mysql_native_password, asked for again when the client chose another.
+/// The server side of a `mysql_native_password` login, without I/O. A client that chose another plugin is asked to
+/// switch.
 struct ServerLogin {
     enum Step: Equatable {
         /// Send this payload, the client answers.
@@ -31,7 +32,7 @@ struct ServerLogin {
             .pluginAuthentication, .connectAttributes, .lengthEncodedAuthentication,
         ]
         greeting = HandshakeV10(
-            // With this prefix a client takes the rest for the version, whatever its age.
+            // MariaDB clients of all releases strip the "5.5.5-" prefix and read the rest as the version.
             serverVersion: "5.5.5-" + serverVersion, connectionID: connectionID, salt: NativePassword.makeSalt(),
             capabilities: requiresTLS ? capabilities.union(.tls) : capabilities, plugin: NativePassword.plugin)
     }

@@ -3,17 +3,17 @@ import NIOCore
 import NIOPosix
 
 extension BinlogSource {
-    /// Connects, logs in and starts the stream. Succeeds when the server has accepted the dump (its first
-    /// FORMAT_DESCRIPTION event came); transactions reach the delegate only after that. Fails with a
-    /// ``BinlogSourceError``; the delegate then hears nothing.
+    /// Connects, logs in and starts the binlog dump. Succeeds when the first FORMAT_DESCRIPTION event arrives;
+    /// transactions reach the delegate only after that. Fails with a ``BinlogSourceError``, without calling the
+    /// delegate.
     ///
-    /// - Parameter delegate: held weakly.
+    /// - Parameter delegate: Held weakly.
     public static func connect(
         _ configuration: Configuration, on eventLoop: any EventLoop, delegate: any BinlogSourceDelegate
     ) -> EventLoopFuture<BinlogSource> {
         let timeout = TimeAmount(configuration.connectTimeout)
-        // A host with several addresses is tried with a channel for each; the one that connects is looked up here, as
-        // its pipeline may be gone by then: a server can refuse faster than futures follow each other.
+        // A host with several addresses gets one channel for each. The winner's source is looked up in this map,
+        // because a fast refusal by the server can tear down the pipeline before the connect future completes.
         let sources = NIOLoopBoundBox.makeBoxSendingValue([ObjectIdentifier: BinlogSource](), eventLoop: eventLoop)
         let bootstrap = ClientBootstrap(group: eventLoop)
             .connectTimeout(timeout)

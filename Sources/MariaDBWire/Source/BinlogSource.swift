@@ -4,13 +4,15 @@ import NIOCore
 import NIOPosix
 import TLS
 
-/// What a ``BinlogSource`` tells its owner; always on the source's event loop.
+/// Receives the events of a ``BinlogSource``, always on the source's event loop.
 public protocol BinlogSourceDelegate: AnyObject, Sendable {
-    /// The transactions, and pieces of one, that a read burst completed; never empty, in binlog order.
+    /// Delivers the transactions and fragments that one burst of reads completed, in binlog order. Never empty.
     func binlogSource(_ source: BinlogSource, captured transactions: [CapturedTransaction])
-    /// The server is alive: bytes of any kind came. At most once a burst, before its transactions.
+    /// Reports that the server sent something, so it is alive. Called at most once per read burst, before its
+    /// transactions.
     func binlogSourceAlive(_ source: BinlogSource)
-    /// The stream has ended, once; nil after ``BinlogSource/close()``. A transaction whose `last` has not come is void.
+    /// Called once when the stream ends; `error` is nil after ``BinlogSource/close()``. Discard any transaction whose
+    /// last fragment is missing.
     func binlogSourceClosed(_ source: BinlogSource, error: BinlogSourceError?)
 }
 
@@ -28,21 +30,23 @@ public final class BinlogSource: @unchecked Sendable {  // all state is confined
         public var credentials: Credentials
         /// Encrypts the connection, without a fallback to plain text; nil for no TLS.
         public var tls: TLSContext?
-        /// Unlike the server's own and unlike that of any other replica of it, which it would replace.
+        /// The server id to register with. It must differ from the server's and from its other replicas', which would
+        /// be disconnected.
         public var serverID: UInt32
         /// The stream begins after these transactions; empty means at the first that the server still has.
         public var start: GTIDPosition
         public var semiSync: Bool
         /// The most bytes that one ``CapturedTransaction`` carries, at least 1 KiB.
         public var fragmentBytesMax: Int
-        /// The server asks for nothing more than the start position to exist when this is off (Galera).
+        /// Sets `@slave_gtid_strict_mode`. When off (Galera), the server only requires that the start position exists.
         public var gtidStrictMode: Bool
-        /// How long the server may be idle before it says that it lives.
+        /// The interval at which an idle server sends heartbeat events.
         public var heartbeat: Duration
-        /// Ends the source when nothing at all came for this long while it reads; nil leaves that to the owner. Must
-        /// exceed the heartbeat and the time in which the server finds `start` in its binlog (it is silent meanwhile).
+        /// Closes the source if nothing arrives for this long while it is reading; nil disables the check. Must exceed
+        /// the heartbeat interval and the time that the server needs to find `start` in its binlog, during which it is
+        /// silent.
         public var silenceMax: Duration?
-        /// From the first packet to the stream.
+        /// The time limit for connecting, and again for the handshake until the dump starts.
         public var connectTimeout: Duration
         public var logger: Logger
 
@@ -70,7 +74,7 @@ public final class BinlogSource: @unchecked Sendable {  // all state is confined
     weak var delegate: (any BinlogSourceDelegate)?
     let channel: any Channel
     let established: EventLoopPromise<BinlogSource>
-    /// Until the server streams.
+    /// The handshake state; nil once the binlog dump was requested.
     var handshake: Handshake?
     var stream: DumpStream
     var packets = PacketDecoder(payloadBytesMax: 1 << 20)
@@ -109,11 +113,11 @@ public final class BinlogSource: @unchecked Sendable {  // all state is confined
     /// The binlog file that is being read, and how far.
     public var file: String { stream.file }
     public var offset: UInt64 { stream.offset }
-    /// How often the server has said that it has sent everything.
+    /// The number of heartbeats received. Each shows that the server had sent its whole binlog.
     public var heartbeats: UInt64 { stream.heartbeats }
 
-    /// Tells the server that everything up to `offset` of `file` may commit. Both as a ``CapturedTransaction`` with
-    /// `ackWanted` gave them; they need not be of this connection.
+    /// Sends the semi-sync ACK that lets everything up to `offset` in `file` commit. Both come from a
+    /// ``CapturedTransaction`` with `ackWanted`, possibly of an earlier connection.
     public func acknowledge(file: String, offset: UInt64) {
         eventLoop.assertInEventLoop()
         guard isEstablished, !isClosed, configuration.semiSync else { return }
@@ -126,7 +130,7 @@ public final class BinlogSource: @unchecked Sendable {  // all state is confined
         channel.writeAndFlush(packet, promise: nil)
     }
 
-    /// Stops or resumes reading the socket. Off, the server is held back by TCP; a burst that has been read already is
+    /// Pauses or resumes reading the socket. While paused, TCP backpressure holds the server back; data already read is
     /// still delivered.
     public func setReading(_ on: Bool) {
         eventLoop.assertInEventLoop()
@@ -138,7 +142,7 @@ public final class BinlogSource: @unchecked Sendable {  // all state is confined
         }
     }
 
-    /// Ends the stream. Commits that wait for an acknowledgement go on waiting at the server.
+    /// Closes the stream. Commits that await an acknowledgement keep waiting on the server.
     public func close() {
         eventLoop.assertInEventLoop()
         end(nil)

@@ -1,7 +1,7 @@
 /// Why a ``BinlogSource`` could not be opened, or ended.
 public struct BinlogSourceError: Error, Sendable, Equatable, CustomStringConvertible {
     public enum Code: String, Sendable, Hashable {
-        /// Nothing listens there, or the name does not resolve.
+        /// Nothing listens at the server's address, or its name does not resolve.
         case cannotConnect
         /// The server took the connection and did not answer in time, or fell silent later.
         case timedOut
@@ -23,7 +23,8 @@ public struct BinlogSourceError: Error, Sendable, Equatable, CustomStringConvert
         case positionPurged
         /// The server has never had the GTID of the start position.
         case positionUnknown
-        /// The server has other transactions with the same or higher sequence numbers.
+        /// The server's history has diverged from the start position: it has different transactions with the same or
+        /// higher sequence numbers.
         case positionDiverged
         /// An event is larger than any binlog stream carries.
         case eventTooLarge
@@ -41,7 +42,7 @@ public struct BinlogSourceError: Error, Sendable, Equatable, CustomStringConvert
 
     public let code: Code
     public let message: String
-    /// The server's own words, when it gave some.
+    /// The server's ERR packet, if it sent one.
     public let server: ServerError?
 
     init(_ code: Code, _ message: String, server: ServerError? = nil) {
@@ -57,7 +58,7 @@ public struct BinlogSourceError: Error, Sendable, Equatable, CustomStringConvert
         return "\(message)\(words). \(remedy)"
     }
 
-    /// What to do about it.
+    /// Advice to the operator on how to fix the error.
     public var remedy: String {
         switch code {
         case .cannotConnect: "Check that mariadbd runs and listens at this address"
@@ -105,7 +106,7 @@ extension BinlogSourceError {
         }
     }
 
-    /// Errno 1236 says all of these; only the text tells them apart (sql/sql_repl.cc, mysql_binlog_send).
+    /// Errno 1236 covers many causes, which only its message distinguishes (sql/sql_repl.cc, mysql_binlog_send).
     private static func fatalReadCode(_ message: String) -> Code {
         if message.contains("max_allowed_packet") { return .eventTooLarge }
         if message.contains("diverged") { return .positionDiverged }

@@ -1,7 +1,7 @@
 import NIOCore
 import TLS
 
-/// Hands the channel's events to the source.
+/// Forwards channel events to a ``BinlogSource``.
 final class BinlogSourceHandler: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
 
@@ -15,7 +15,7 @@ final class BinlogSourceHandler: ChannelInboundHandler {
         source.deliver()
         source.end(BinlogSourceError(.disconnected, "the server closed the connection"))
     }
-    /// Also when the connection never came about.
+    /// Closes the source even if the connection was never established.
     func handlerRemoved(context: ChannelHandlerContext) {
         source.end(BinlogSourceError(.disconnected, "the connection is gone"))
     }
@@ -38,7 +38,7 @@ extension BinlogSource {
         }
     }
 
-    /// What the burst completed goes to the delegate.
+    /// Passes the transactions that the last read burst completed to the delegate.
     func deliver() {
         guard !isClosed, handshake == nil, stream.isEstablished else { return }
         if !isEstablished {
@@ -100,14 +100,14 @@ extension BinlogSource {
         }
     }
 
-    /// What is written from now on waits for the TLS handshake.
+    /// Starts TLS. Later writes are held until the handshake completes.
     private func beginTLS() throws(BinlogSourceError) {
         // A server sends nothing between its greeting and the handshake. Such bytes would pass for encrypted ones.
         guard let context = configuration.tls, inbound.readableBytes == 0 else {
             throw BinlogSourceError(.protocolViolation, "unexpected bytes before the TLS handshake")
         }
         var name: String?
-        // The handler compares an IP address with that of the connection.
+        // Without a host name, the certificate is checked against the peer's IP address.
         if case .tcp(let host, let port) = configuration.address,
             (try? SocketAddress(ipAddress: host, port: port)) == nil
         {
@@ -124,7 +124,7 @@ extension BinlogSource {
         channel.writeAndFlush(packet, promise: nil)
     }
 
-    /// Ends the source, once.
+    /// Closes the connection and reports the error. Later calls have no effect.
     func end(_ error: BinlogSourceError?) {
         guard !isClosed else { return }
         isClosed = true

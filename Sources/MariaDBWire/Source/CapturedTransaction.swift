@@ -9,7 +9,8 @@ public struct CapturedTransaction: Sendable, Equatable {
     public let part: Part
     /// The binlog file's name, without its folder.
     public let file: String
-    /// Where in `file` the last event that ends in this part ends; not cut to 32 bits as the event's own field is.
+    /// The end offset in `file` of the last event that this fragment completes. Unlike `log_pos`, it is not truncated
+    /// to 32 bits.
     public let endOffset: UInt64
     /// The server holds this commit until ``BinlogSource/acknowledge(file:offset:)``. Only on `whole`, `last` and `incident`.
     public let ackWanted: Bool

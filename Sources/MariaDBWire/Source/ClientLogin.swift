@@ -83,7 +83,7 @@ struct ClientLogin {
         case NativePassword.plugin:
             ByteBuffer(bytes: NativePassword.reply(password: credentials.password, salt: request.data))
         case "unix_socket", "auth_socket":
-            // The server asks the kernel who we are.
+            // No password is sent: the server reads the socket's peer credentials.
             ByteBuffer()
         default:
             throw BinlogSourceError(

@@ -1,7 +1,7 @@
 import ClusterCore
 import NIOCore
 
-/// What a GTID replica says after its login until the server streams, without I/O.
+/// The commands that a GTID replica sends between its login and the binlog dump. It does no I/O.
 struct DumpHandshake {
     struct Request {
         var serverID: UInt32
@@ -14,7 +14,7 @@ struct DumpHandshake {
         case wait
         /// Send this payload as the first packet of a command.
         case send(ByteBuffer)
-        /// Send this payload; what comes next is the stream.
+        /// Send this COM_BINLOG_DUMP payload. The binlog stream follows.
         case sendAndStream(ByteBuffer)
     }
     private enum State {
@@ -28,7 +28,7 @@ struct DumpHandshake {
 
     init(_ request: Request) { self.request = request }
 
-    /// The first command.
+    /// The handshake's first query, which reads the server's binlog settings.
     func begin() -> ByteBuffer { Self.query("SELECT @@global.log_bin, @@global.binlog_checksum") }
 
     mutating func receive(_ payload: ByteBuffer) throws(BinlogSourceError) -> Step {
@@ -79,7 +79,8 @@ struct DumpHandshake {
         }
     }
 
-    /// A paused reader must not lose its stream to net_write_timeout, so that is a day.
+    /// The SET statement that configures the dump. net_write_timeout is a day, so that a paused reader keeps its
+    /// stream.
     private var variables: String {
         let (seconds, attoseconds) = request.heartbeat.components
         let heartbeat = max(0, seconds * 1_000_000_000 + attoseconds / 1_000_000_000)

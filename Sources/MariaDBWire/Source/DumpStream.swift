@@ -1,19 +1,20 @@
 import ClusterCore
 import NIOCore
 
-/// Reads what follows COM_BINLOG_DUMP: packets of `00`, with semi-sync `EF` and a flag byte, and one event each. Events
-/// are passed on while they arrive, so that the largest needs no more memory than a fragment; every checksum is verified.
+/// Decodes the response to COM_BINLOG_DUMP. Each packet has `00`, with semi-sync also `EF` and a flag byte, and one
+/// event. Events are forwarded as they arrive, so the largest needs no more memory than a fragment. Every checksum is
+/// verified.
 struct DumpStream {
-    /// The longest event that is looked at as a whole (GTID, ROTATE, FORMAT_DESCRIPTION) and the longest ERR packet.
+    /// The size limit for events that are buffered whole (GTID, ROTATE, FORMAT_DESCRIPTION), and for ERR packets.
     static let controlBytesMax = 64 * 1024
     private static let semiSyncMagic: UInt8 = 0xEF
 
     private struct OpenEvent {
         let header: BinlogEventHeader
         let ackWanted: Bool
-        /// Belongs to a transaction; otherwise only its checksum counts.
+        /// Whether the event belongs to a transaction. Other events are only checksummed, then dropped.
         let isCaptured: Bool
-        /// How many of its bytes are still to come, and how many of those before the checksum.
+        /// How many bytes of the event remain, in total and before its checksum.
         var bytesLeft: Int
         var summedBytesLeft: Int
         var checksum = EventChecksum()
@@ -23,13 +24,13 @@ struct DumpStream {
     private let semiSync: Bool
     private let assembler: TransactionAssembler
     private var inbound = ByteBuffer()
-    /// The frame that is being read: what is left of it, and whether another continues its packet.
+    /// The bytes left in the current frame, and whether its packet continues in another frame.
     private var frameBytesLeft = 0
     private var frameContinues = false
     private var event: OpenEvent?
     /// The FORMAT_DESCRIPTION event of the current file, header and checksum included; nil before the first.
     private(set) var formatDescription: ByteBuffer?
-    /// The server sends them only while it waits for something new.
+    /// The number of heartbeats received. The server only sends them while it has no new events.
     private(set) var heartbeats: UInt64 = 0
 
     init(semiSync: Bool, fragmentBytesMax: Int, allocator: ByteBufferAllocator) {
@@ -41,11 +42,11 @@ struct DumpStream {
     var isEstablished: Bool { formatDescription != nil }
     var file: String { assembler.file }
     var offset: UInt64 { assembler.offset }
-    /// How much it holds: bytes that wait for more, and the unfinished fragment.
+    /// The bytes buffered: incomplete input, and the unfinished fragment.
     var heldBytes: Int { inbound.readableBytes + assembler.uncutBytes }
 
     func take(now: NIODeadline) -> [CapturedTransaction] { assembler.take(now: now) }
-    /// The connection is gone: what is unfinished is void.
+    /// Discards the unfinished transaction after the connection has closed.
     func abandon() { assembler.abandon() }
 
     mutating func receive(_ bytes: ByteBuffer) throws(BinlogSourceError) {
@@ -55,7 +56,7 @@ struct DumpStream {
             inbound.writeImmutableBuffer(bytes)
         }
         while try step() {}
-        // Never more than a packet's prefix or a control event, so that the next append copies little.
+        // At most a packet prefix or a control event stays buffered, so the next append copies little.
         if inbound.readableBytes == 0 { inbound = ByteBuffer() } else { inbound.discardReadBytes() }
     }
 
@@ -74,7 +75,7 @@ struct DumpStream {
         case (true, true), (false, false):
             guard frameBytesLeft > 0 else { throw Self.violation("empty packet in the binlog stream") }
         case (true, false):
-            // A packet that was a multiple of the limit ends with an empty frame.
+            // A packet whose length is a multiple of the maximum frame size ends with an empty frame.
             guard frameBytesLeft == 0 else { throw Self.violation("packet longer than its event") }
         case (false, true): throw Self.violation("packet shorter than its event")
         }
@@ -121,7 +122,7 @@ struct DumpStream {
         return flag & 1 != 0
     }
 
-    /// ERR, or EOF when the server stops sending without an error.
+    /// Reads the packet that ends the stream: ERR, or EOF if the server stops without an error.
     private mutating func readFarewell(_ status: UInt8) throws(BinlogSourceError) -> Bool {
         guard frameBytesLeft <= Self.controlBytesMax else { throw Self.violation("packet of status \(status)") }
         guard let payload = inbound.getSlice(at: inbound.readerIndex, length: frameBytesLeft) else { return false }
@@ -135,7 +136,7 @@ struct DumpStream {
         }
     }
 
-    // MARK: Events that are looked at as a whole
+    // MARK: Control events, buffered whole
 
     private func isControl(_ type: BinlogEventType) -> Bool {
         switch type {
@@ -155,7 +156,8 @@ struct DumpStream {
         switch header.type {
         case .rotate:
             guard let rotate = RotateEvent(body: body) else { throw Self.violation("malformed ROTATE event") }
-            // The one at a file's end, with a position in that file, is followed by an artificial one.
+            // Ignore the real ROTATE at the end of a file, whose position is in that file. An artificial one follows
+            // it.
             if header.isArtificial || header.timestamp == 0 {
                 assembler.rotate(to: rotate.file, position: rotate.position)
             }
@@ -183,14 +185,15 @@ struct DumpStream {
         else { throw Self.violation("short \(header.type)") }
         var checked = summed
         if header.type == .formatDescription {
-            // The server clears the flag in what it sends, not in the checksum's input, or the other way round.
+            // The checksum of a FORMAT_DESCRIPTION event is computed with the in-use flag cleared, whatever the header
+            // says.
             let flags = header.flags & ~BinlogEventHeader.inUseFlag
             checked.setInteger(flags, at: checked.readerIndex + 17, endianness: .little)
         }
         guard EventChecksum.of(checked) == trailer else { throw corrupt(header) }
     }
 
-    // MARK: Events that are passed on as they come
+    // MARK: Streamed events
 
     private mutating func open(_ header: BinlogEventHeader, ackWanted: Bool) throws(BinlogSourceError) {
         let isCaptured = assembler.isInsideTransaction && header.type.isGroupEvent

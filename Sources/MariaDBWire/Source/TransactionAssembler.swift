@@ -1,13 +1,13 @@
 import ClusterCore
 import NIOCore
 
-/// Makes transactions of events. Fed by ``DumpStream`` with event bytes as they come; a burst's transactions share one
-/// buffer and are slices of it, made when the burst ends.
+/// Assembles the event bytes from ``DumpStream`` into transactions. The transactions of one read burst are slices of a
+/// shared buffer, created when the burst ends.
 final class TransactionAssembler {
     private struct Group {
         let gtid: GTID
         let isStandalone: Bool
-        /// Pieces that went out before.
+        /// How many fragments of the transaction were already emitted.
         var pieces = 0
     }
     private struct Cut {
@@ -19,7 +19,7 @@ final class TransactionAssembler {
         let range: Range<Int>
     }
 
-    /// What a burst's buffer begins with.
+    /// The bounds for the initial capacity of a read burst's buffer.
     private static let burstBytes = 4096...65536
 
     let fragmentBytesMax: Int
@@ -27,13 +27,13 @@ final class TransactionAssembler {
     private(set) var offset: UInt64 = 0
 
     private var group: Group?
-    /// Of the last transaction that ended.
+    /// The GTID of the last completed transaction.
     private var lastGTID: GTID?
     private var cuts: [Cut] = []
     private var bytes: ByteBuffer
-    /// Where in `bytes` the uncut rest begins.
+    /// The offset in `bytes` at which the unfinished fragment starts.
     private var start: Int
-    /// Where in `bytes` the open event begins; meaningless once a cut went through it.
+    /// The offset in `bytes` of the current event; invalid once a fragment has ended inside it.
     private var eventStart: Int
     private let allocator: ByteBufferAllocator
 
@@ -58,13 +58,13 @@ final class TransactionAssembler {
         group = Group(gtid: event.gtid, isStandalone: event.flags.contains(.standalone))
     }
 
-    /// An event of the open transaction (or its GTID event) begins. Cuts before it when it would not fit.
+    /// Starts an event of the open transaction. Ends the current fragment first if the event would not fit.
     func beginEvent(length: Int) {
         if uncutBytes > 0, uncutBytes + length > fragmentBytesMax { cutPiece() }
         eventStart = bytes.writerIndex
     }
 
-    /// Some bytes of the open event; cuts inside it when the fragment is full.
+    /// Appends bytes of the current event, and starts a new fragment whenever one is full.
     func append(_ part: UnsafeRawBufferPointer) {
         var rest = part[...]
         while !rest.isEmpty {
@@ -78,9 +78,10 @@ final class TransactionAssembler {
     /// The open event's bytes; only for events that are shorter than a fragment.
     var openEvent: ByteBufferView { bytes.viewBytes(at: eventStart, length: bytes.writerIndex - eventStart)! }
 
-    /// The open event is complete.
+    /// Finishes the current event, and the transaction if this was its last.
     func endEvent(_ header: BinlogEventHeader, ackWanted: Bool) {
-        // From 11.4 on, only the first and the last event of a transaction say where they end, and 4 GiB may lie between them.
+        // Since MariaDB 11.4, only a transaction's first and last events have a log position, and they may be 4 GiB
+        // apart.
         if header.logPosition == 0 { offset += UInt64(header.length) } else { advance(to: header.logPosition) }
         guard let group, ends(group, header) else { return }
         cut(group.pieces == 0 ? .whole : .last, of: group, ackWanted: ackWanted)
@@ -88,7 +89,8 @@ final class TransactionAssembler {
         self.group = nil
     }
 
-    /// An INCIDENT event came behind a transaction. Those that belong to transactions before the start position say nothing new.
+    /// Reports an INCIDENT event that followed a transaction. Incidents before the start position are already known,
+    /// and ignored.
     func noteIncident(ackWanted: Bool) {
         guard group == nil, let lastGTID else { return }
         cut(.incident, of: Group(gtid: lastGTID, isStandalone: false), ackWanted: ackWanted)
@@ -98,7 +100,7 @@ final class TransactionAssembler {
         if group.isStandalone { return header.type.endsStandaloneGroup }
         switch header.type {
         case .xid, .xaPrepare: return true
-        // COMMIT and ROLLBACK are short; a longer event may have been cut and need not be looked at.
+        // COMMIT and ROLLBACK events are short. A longer event may span fragments, and needs no check.
         case .query: return header.length < 512 && QueryEvent.isCommitOrRollback(openEvent)
         default: return false
         }
@@ -121,7 +123,7 @@ final class TransactionAssembler {
 
     // MARK: Positions
 
-    /// The stream goes on in `file`. A transaction that is open was cut short by its server's death.
+    /// Continues in another binlog file. An open transaction was truncated by a server crash, and is discarded.
     func rotate(to file: String, position: UInt64) {
         abandon()
         self.file = file
@@ -144,9 +146,10 @@ final class TransactionAssembler {
         self.group = nil
     }
 
-    // MARK: Bursts
+    // MARK: Delivering a read burst
 
-    /// What was completed since the last call. Hands the buffer over and moves the uncut rest to a new one.
+    /// Returns the transactions and fragments completed since the last call. They keep the buffer; unfinished bytes
+    /// move to a new one.
     func take(now: NIODeadline) -> [CapturedTransaction] {
         guard !cuts.isEmpty else { return [] }
         let shared = bytes
@@ -158,7 +161,7 @@ final class TransactionAssembler {
         }
         cuts.removeAll(keepingCapacity: true)
         let rest = uncutBytes
-        // As large as the last burst: whoever keeps one small transaction should not keep a large buffer with it.
+        // Size the new buffer like the last burst, so that retaining one small transaction does not pin a large buffer.
         let capacity = min(max(start, Self.burstBytes.lowerBound), Self.burstBytes.upperBound)
         bytes = allocator.buffer(capacity: max(capacity, rest))
         if rest > 0, let slice = shared.getSlice(at: start, length: rest) { bytes.writeImmutableBuffer(slice) }

@@ -2,7 +2,7 @@
 struct HostPattern {
     let text: String
 
-    /// - Parameter address: the client's, numeric. Loopback also answers to `localhost` when `resolvesLoopback`.
+    /// - Parameter address: The client's IP address. With `resolvesLoopback`, loopback also matches `localhost`.
     func matches(_ address: String, resolvesLoopback: Bool) -> Bool {
         if text.isEmpty { return true }
         let pattern = Array(text.lowercased().utf8)[...]
@@ -17,14 +17,14 @@ struct HostPattern {
         return Self.like(pattern, Array(address.lowercased().utf8)[...])
     }
 
-    /// The most specific pattern first: exact hosts, then by how much stands before the first wildcard.
+    /// Ranks host patterns: exact hosts are highest, the others rank by the length before their first wildcard.
     var specificity: Int {
         let wildcard = Array(text.utf8).firstIndex { $0 == UInt8(ascii: "%") || $0 == UInt8(ascii: "_") }
         if text.isEmpty { return 0 }
         return wildcard.map { $0 + 1 } ?? Int.max
     }
 
-    /// `%` is any text, `_` any one byte, `\` makes the next literal.
+    /// SQL LIKE matching: `%` matches any text, `_` any one byte, and `\` escapes the next byte.
     private static func like(_ pattern: ArraySlice<UInt8>, _ text: ArraySlice<UInt8>) -> Bool {
         guard let first = pattern.first else { return text.isEmpty }
         switch first {

@@ -1,11 +1,12 @@
 import MariaDBWire
 
-/// With what the proxy logs in to databases in a client's name.
+/// The credential with which the proxy logs in to databases on a client's behalf.
 enum BackendSecret: Sendable, Equatable {
     case empty
     /// SHA1(password), kept for the session's life.
     case digest([UInt8])
-    /// Known to the client only: what a database asks is passed on to it, once. Such a session has one database connection.
+    /// Only the client knows the password, so the database's challenge is relayed to it, once. Such a session has a
+    /// single database connection.
     case relayed
 
     func nativeReply(salt: [UInt8]) -> [UInt8] {
@@ -20,13 +21,13 @@ enum BackendSecret: Sendable, Equatable {
 /// Decides a login by `mysql_native_password`, as the server would.
 enum LoginDecision: Equatable {
     case accepted(BackendSecret)
-    /// The account wants another method than the native one.
+    /// The account requires an authentication plugin other than `mysql_native_password`.
     case needs(plugin: String)
     case locked
     case denied
 
-    /// The account that the server takes for a client: the first match only, of the most specific host, a named user before the
-    /// anonymous one.
+    /// The account that MariaDB would choose for a client: the match with the most specific host, preferring a named
+    /// user to the anonymous one.
     static func account(
         of accounts: [ProxyAccount], user: String, address: String, resolvesLoopback: Bool
     ) -> ProxyAccount? {
@@ -39,8 +40,7 @@ enum LoginDecision: Equatable {
         }
     }
 
-    /// - Parameters:
-    ///   - reply: the client's answer to `salt`, 20 bytes or none.
+    /// - Parameter reply: The client's password scramble for `salt`: 20 bytes, or empty without a password.
     static func make(
         accounts: [ProxyAccount], user: String, address: String, resolvesLoopback: Bool, reply: [UInt8], salt: [UInt8]
     ) -> LoginDecision {

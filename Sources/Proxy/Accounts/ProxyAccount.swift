@@ -3,14 +3,15 @@ public struct ProxyAccount: Sendable, Equatable {
     /// The pattern of the client's host: `%`, `10.0.%`, `192.168.0.0/255.255.0.0`, `localhost`.
     public var host: String
     public var user: String
-    /// In the order in which the server tries them; one suffices.
+    /// The account's authentication methods, in the order in which the server tries them. One must succeed.
     public var methods: [Method]
     public var isLocked: Bool
     public var transport: Transport
-    /// What the server keeps of a password for `ed25519` or `parsec`. Clients trust the certificate of whoever knows it.
+    /// The stored public key of an `ed25519` or `parsec` password. Clients trust the TLS certificate of a server that
+    /// proves it knows this key.
     public var passwordKey: [UInt8]?
 
-    /// What `REQUIRE` says of the connection.
+    /// The TLS requirement in an account's `REQUIRE` clause.
     public enum Transport: Sendable, Equatable {
         case any
         case encrypted
@@ -35,12 +36,12 @@ public struct ProxyAccount: Sendable, Equatable {
     }
 }
 
-/// Where the proxy learns of accounts.
+/// Supplies the database accounts against which the proxy authenticates clients.
 public protocol ProxyAccountSource: Sendable {
     /// The accounts of this name, those of the anonymous user included.
     func accounts(named user: String) async throws -> [ProxyAccount]
-    /// Waits a moment until the database knows the accounts that the cluster has by now.
+    /// Waits briefly until the database has applied the cluster's latest account changes.
     func catchUp() async
-    /// As `SELECT VERSION()` gives it; nil when no server answers.
+    /// The database's `SELECT VERSION()`; nil when no server responds.
     func serverVersion() async -> String?
 }

@@ -2,7 +2,8 @@ import Channels
 import Logging
 import NIOCore
 
-/// Makes guessing passwords slow and visible. Right passwords never wait: an address may be a load balancer's, with many clients behind it.
+/// Logs failed logins and delays their responses, to slow password guessing. Correct passwords are never delayed,
+/// because many clients may share a load balancer's address.
 struct WrongLogins {
     static let freePerMinute = 10
     static let delay = TimeAmount.seconds(2)
@@ -12,7 +13,7 @@ struct WrongLogins {
     private var counts: [String: Int] = [:]
     private var minute = NIODeadline.uptimeNanoseconds(0)
 
-    /// - Returns: how long to wait with the answer, and the line for the history if there is one.
+    /// - Returns: How long to delay the error response, and the line for the event history unless it is rate-limited.
     mutating func count(
         from address: String, _ logger: Logger, _ message: String, now: NIODeadline
     ) -> (delay: TimeAmount, line: String?) {

@@ -4,35 +4,36 @@ import MariaDBWire
 import NIOCore
 import TLS
 
-/// What a ``BackendConnection`` tells its session; always on the loop of both.
+/// Receives the events of a ``BackendConnection``, on the event loop that both share.
 protocol BackendOwner: AnyObject {
-    /// Whether the client's login may be repeated from this address of ours.
+    /// Whether the proxy may log in for the client when the database sees `address` as the source host.
     func mayLogIn(from address: String) -> Bool
-    /// Tells the database at `address` the client's own address, where ours would give it another account; nil if it takes no headers.
+    /// A PROXY header with the client's address, for when the proxy's own address would match a different account. Nil
+    /// if the database at `address` accepts no PROXY headers.
     func header(for address: BackendAddress) -> ProxyHeader?
-    /// The login needs the client's own answer to this packet.
+    /// The database sent an authentication challenge that only the client can answer.
     func backend(_ backend: BackendConnection, asks payload: ByteBuffer)
-    /// Logged in; the connection has the schema it was given and nothing else of the session.
+    /// The login succeeded. The connection has the session's default schema, but none of its other state.
     func backendLoggedIn(_ backend: BackendConnection)
-    /// Bytes of the answer to what ``BackendConnection/send(_:shape:)`` sent; what is not consumed comes again with more.
+    /// Delivers response bytes for a client's command. Unconsumed bytes are delivered again when more arrive.
     func backend(_ backend: BackendConnection, received bytes: inout ByteBuffer)
-    /// No more bytes for now.
+    /// The current burst of reads from the database has ended.
     func backendPaused(_ backend: BackendConnection)
     func backendWritabilityChanged(_ backend: BackendConnection)
-    /// The last call.
+    /// The database connection has closed. No callback follows.
     func backend(_ backend: BackendConnection, ended reason: BackendEnd)
 }
 
-/// Why a connection to a database is gone.
+/// Why a connection to a database closed.
 enum BackendEnd: Equatable {
     case cannotConnect(String)
-    /// The server's own words, at the login or unasked for (a KILL, a shutdown).
+    /// The server sent an ERR packet, during the login or unsolicited (KILL, shutdown).
     case said(ServerError, atLogin: Bool)
     case lost(String)
-    /// By the session.
+    /// The session itself closed the connection.
     case closed
 
-    /// Why the server does not let the client in.
+    /// The error with which the server rejected the login; nil if the connection closed for another reason.
     var refusal: ServerError? {
         guard case .said(let error, atLogin: true) = self, !error.isGoodbye else { return nil }
         return error
@@ -40,38 +41,39 @@ enum BackendEnd: Equatable {
 }
 
 extension ServerError {
-    /// The server shuts down, or ends its connections because another one leads. The connection is lost next.
+    /// Whether the error announces a disconnect: the server is shutting down, or kills its connections after a leader
+    /// change.
     var isGoodbye: Bool { code == 1053 || code == 1927 }
 }
 
-/// One connection to a database for one client: logs in, runs the proxy's own statements, and passes a client's commands and their
-/// answers on unread. Confined to its event loop.
+/// One connection to a database for one client. It logs in, runs the proxy's internal statements, and forwards the
+/// client's commands and their responses unparsed. Confined to its event loop.
 final class BackendConnection: ChannelInboundHandler, @unchecked Sendable {  // all state is confined to the loop
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
 
-    /// For answers to the proxy's own statements.
+    /// The size limit for the response to one of the proxy's internal statements.
     static let internalBytesMax = 4 << 20
 
     let address: BackendAddress
     let isReplica: Bool
-    /// The leader's epoch when the connection was begun; nothing for a replica.
+    /// The leader's epoch when the connection was opened; unused for a replica.
     let epoch: UInt64
     private(set) var isReady = false
     private(set) var isEnded = false
     private weak var owner: (any BackendOwner)?
     private var login: BackendLogin
-    /// Said before all else, so that the database takes the connection for the client's; nil for nothing.
+    /// The PROXY header that is sent first, so that the database sees the client's address; nil to send none.
     private var header: ProxyHeader?
-    /// nil: without.
+    /// Nil for an unencrypted connection.
     let tls: DatabaseTLS?
     private var isNegotiatingTLS = false
     private var isBegun = false
-    /// Where it is not the connection's own.
+    /// The source address that the database sees, if it differs from the socket's local address.
     private var seenAddress: String?
     private var decoder = PacketDecoder(payloadBytesMax: 1 << 20)
     private var context: ChannelHandlerContext?
-    /// Bytes that were not understood yet.
+    /// Received bytes that cannot be parsed until more arrive.
     private var pending: ByteBuffer?
     private var running: Internal?
     private var onRunningLost: (() -> Void)?
@@ -99,22 +101,22 @@ final class BackendConnection: ChannelInboundHandler, @unchecked Sendable {  // 
     }
 
     var capabilities: Capabilities { login.capabilities }
-    /// The server's number for this connection.
+    /// The server's thread id (`CONNECTION_ID()`) for this connection.
     var threadID: UInt32 { login.greeting?.connectionID ?? 0 }
     var serverVersion: String? { login.greeting?.serverVersion }
     var loginFlags: ServerStatus { login.flags }
     var isWritable: Bool { context?.channel.isWritable ?? false }
-    /// Whether one of the proxy's own statements is under way.
+    /// Whether one of the proxy's internal statements is in flight.
     var isRunning: Bool { running != nil }
 
-    // MARK: From one client to the next
+    // MARK: Reuse through the pool
 
-    /// Whether its session has left it so that another may log in on it.
+    /// Whether the connection is idle and clean, so that another client may log in on it.
     var isReusable: Bool {
         isReady && !isEnded && running == nil && pending == nil && header == nil && login.earlier != nil
     }
 
-    /// Another owner hears of it from now on.
+    /// Directs all further events of this connection to a new delegate.
     func hand(to owner: any BackendOwner) {
         self.owner = owner
         setReading(true)
@@ -125,7 +127,7 @@ final class BackendConnection: ChannelInboundHandler, @unchecked Sendable {  // 
     /// The address that the database sees; nil before there is a connection.
     var visibleAddress: String? { seenAddress ?? context?.channel.localAddress?.ipAddress }
 
-    /// Logs another client in. The new owner hears of it as of a first login.
+    /// Logs another client in with COM_CHANGE_USER. The new delegate gets the same callbacks as for a first login.
     func begin(_ login: BackendLogin, owner: any BackendOwner) {
         guard let earlier = self.login.earlier else { return }
         self.login = login
@@ -135,9 +137,9 @@ final class BackendConnection: ChannelInboundHandler, @unchecked Sendable {  // 
         send(payload: self.login.changeUser(earlier))
     }
 
-    // MARK: What the session asks
+    // MARK: Sending commands
 
-    /// Sends bytes of a client's command, packets and all; `flush` after the last.
+    /// Writes bytes of a client's command, including packet headers. Call `flush` after the last.
     func send(_ bytes: ByteBuffer) {
         guard let context else { return }
         context.write(wrapOutboundOut(bytes), promise: nil)
@@ -159,14 +161,14 @@ final class BackendConnection: ChannelInboundHandler, @unchecked Sendable {  // 
         send(payload: payload)
     }
 
-    /// Flushes at the end of the loop's round.
+    /// Defers the flush to the end of the current event loop tick.
     func flushSoon(in round: FlushRound) {
         guard !owesFlush else { return }
         owesFlush = true
         round.add(self)
     }
 
-    /// The client's answer to what the database asked.
+    /// Forwards the client's response to the database's authentication challenge.
     func reply(_ payload: ByteBuffer) {
         send(payload: payload, sequence: replySequence)
     }
@@ -185,7 +187,8 @@ final class BackendConnection: ChannelInboundHandler, @unchecked Sendable {  // 
         send(payload: payload)
     }
 
-    /// A large command or file comes in many pieces, which the server may take slowly.
+    /// Set while a large command or a LOAD DATA file is being sent. The server may read it slowly, so the TCP user
+    /// timeout is suspended.
     var isStreaming = false {
         didSet {
             guard isStreaming != oldValue, let context else { return }
@@ -203,10 +206,10 @@ final class BackendConnection: ChannelInboundHandler, @unchecked Sendable {  // 
         if reads { context.read() }
     }
 
-    /// Says goodbye when the server can hear it, and closes.
+    /// Sends COM_QUIT if the server is idle, and closes the connection.
     ///
-    /// - Parameter isBusy: the server runs a client's command. It looks for the end of the connection meanwhile, and takes a
-    ///   goodbye for a sign of life: GET_LOCK() would wait on for a client that is gone.
+    /// - Parameter isBusy: The server is running a client's command. It polls for a disconnect meanwhile, and would
+    ///   take COM_QUIT as a sign of life: GET_LOCK() would keep waiting for a client that is gone.
     func close(isBusy: Bool = false) {
         guard !isEnded else { return }
         if isReady, running == nil, !isBusy { send(payload: ByteBuffer(bytes: [Command.quit])) }
@@ -282,7 +285,7 @@ final class BackendConnection: ChannelInboundHandler, @unchecked Sendable {  // 
         end(isNegotiatingTLS ? .said(.withoutTLS("\(error)"), atLogin: true) : .lost("\(error)"))
     }
 
-    /// The server's own words for an account that does not fit the address it is used from.
+    /// Fails the login with "Access denied", because the proxy's address matches a different account than the client's.
     private func refuseAddress(_ address: String) {
         end(
             .said(
@@ -297,7 +300,7 @@ final class BackendConnection: ChannelInboundHandler, @unchecked Sendable {  // 
         if header == nil, let address = visibleAddress, login.greeting == nil,
             owner?.mayLogIn(from: address) == false
         {
-            // The server has greeted, and reads a header before the answer as well as before that.
+            // MariaDB still accepts a PROXY header between its greeting and the handshake response.
             header = owner?.header(for: self.address)
             guard header != nil else { return refuseAddress(address) }
             begin()
@@ -322,7 +325,7 @@ final class BackendConnection: ChannelInboundHandler, @unchecked Sendable {  // 
     }
 
     private func encrypt(_ request: ByteBuffer, _ sequence: UInt8, rest: ByteBuffer) {
-        // A server says nothing more before the handshake; what is there was put in by somebody else.
+        // A server sends nothing between its greeting and the TLS handshake, so any such bytes were injected.
         guard let tls, let context, rest.readableBytes == 0 else { return end(.lost("bytes before TLS")) }
         send(payload: request, sequence: sequence)
         isNegotiatingTLS = true

@@ -2,26 +2,26 @@ import Channels
 import NIOCore
 import NIOPosix
 
-/// How connections to databases are made: by TCP, by a socket, or by whatever the agent offers for members that can't be reached so.
+/// Opens connections to databases: by TCP, by Unix socket, or through the agent's tunnel to another member.
 public protocol BackendDialler: Sendable {
-    /// - Parameter initializer: adds the handlers, before anything is read.
+    /// - Parameter initializer: Adds the channel handlers, before anything is read.
     func connect(
         to address: BackendAddress, on eventLoop: any EventLoop,
         initializer: @escaping @Sendable (any Channel) -> EventLoopFuture<Void>
     ) -> EventLoopFuture<any Channel>
 }
 
-/// Fired through a connection's pipeline, before the database's first bytes, where the database sees another address than the
-/// connection's own.
+/// A pipeline event with the source address that the database sees, if that is not the connection's local address. It
+/// is fired before the database's first bytes.
 public struct DatabaseSees: Sendable {
     public var address: String
     public init(address: String) { self.address = address }
 
-    /// What MariaDB calls the host of those who come by its socket.
+    /// The host name that MariaDB assigns to clients of its Unix socket.
     static let socket = "localhost"
 }
 
-/// Plain TCP, and the sockets of databases beside the proxy.
+/// Connects by TCP, or by Unix socket to a database on the proxy's host.
 public struct DirectDialler: BackendDialler {
     public var timeout: TimeAmount
 

@@ -1,13 +1,13 @@
 import MariaDBWire
 import NIOCore
 
-/// The login at a database in a client's name, without I/O: packets in, what to do next out.
+/// The state machine that logs in to a database on a client's behalf. It does no I/O.
 struct BackendLogin {
     enum Step: Equatable {
         case send(ByteBuffer, sequence: UInt8)
-        /// Send this as it is and begin TLS, then go on with ``BackendLogin/encrypted()``.
+        /// Send this SSL request in plain text, start TLS, then send ``BackendLogin/encrypted()``.
         case encrypt(ByteBuffer, sequence: UInt8)
-        /// The client must answer this itself, by ``BackendConnection/reply(_:)``.
+        /// Relay this authentication challenge to the client, and its response to ``BackendConnection/reply(_:)``.
         case ask(ByteBuffer, sequence: UInt8)
         case loggedIn
         case refused(ServerError)
@@ -16,26 +16,26 @@ struct BackendLogin {
 
     private enum State { case greeting, result }
 
-    /// What an earlier login on the same connection left: the server's greeting, what it agreed to, and its last salt.
+    /// The result of a pooled connection's previous login: the greeting, the negotiated capabilities and the last salt.
     struct Earlier {
         var greeting: HandshakeV10
         var capabilities: Capabilities
         var salt: [UInt8]
     }
 
-    /// As the client said it; the authentication is replaced.
+    /// The client's handshake response. Its authentication data is replaced for each database.
     private var response: HandshakeResponse
     private let secret: BackendSecret
     private let isEncrypted: Bool
     private var state = State.greeting
     private(set) var greeting: HandshakeV10?
     private var salt: [UInt8] = []
-    /// What both sides can: bytes pass unchanged only with the flags that the client has.
+    /// The negotiated capabilities. They follow the client's, so that packets can be forwarded unchanged.
     private(set) var capabilities: Capabilities = []
-    /// The flags of the final OK.
+    /// The server status flags in the OK packet that ended the login.
     private(set) var flags: ServerStatus = .autocommit
 
-    /// - Parameter isEncrypted: nothing but the request for TLS goes out unencrypted.
+    /// - Parameter isEncrypted: Requires TLS. Only the SSL request is sent in plain text.
     init(_ response: HandshakeResponse, schema: String?, secret: BackendSecret, isEncrypted: Bool = false) {
         self.response = response
         self.response.database = schema
@@ -76,7 +76,7 @@ struct BackendLogin {
         return .encrypt(request, sequence: packet.sequence &+ 1)
     }
 
-    /// What follows the request for TLS, inside it; its number is one higher.
+    /// The handshake response to send inside TLS, with the sequence number after that of the SSL request.
     func encrypted() -> ByteBuffer { answer() }
 
     private func answer() -> ByteBuffer {
@@ -96,18 +96,18 @@ struct BackendLogin {
         return flags.intersection(greeting.capabilities.union(.longPassword))
     }
 
-    // MARK: On a connection that somebody else has logged in on
+    // MARK: Login on a pooled connection
 
     var earlier: Earlier? { greeting.map { Earlier(greeting: $0, capabilities: capabilities, salt: salt) } }
 
-    /// Whether both sides understand each other on that connection as on one of this login's own.
+    /// Whether a pooled connection has the same capabilities that this login would negotiate on a new one.
     func fits(_ earlier: Earlier) -> Bool {
         secret != .relayed
             && agreed(earlier.greeting).subtracting(.connectWithDatabase)
                 == earlier.capabilities.subtracting(.connectWithDatabase)
     }
 
-    /// The command that begins this login there; what comes back is for ``receive(_:)``.
+    /// The COM_CHANGE_USER payload that starts this login on a pooled connection. Pass the response to ``receive(_:)``.
     mutating func changeUser(_ earlier: Earlier) -> ByteBuffer {
         greeting = earlier.greeting
         capabilities = earlier.capabilities

@@ -2,29 +2,29 @@ import Logging
 import MariaDBWire
 import NIOCore
 
-/// Connections to databases whose clients are gone, for the next clients (`proxy.pool`). Confined to its event loop.
+/// Keeps the database connections of disconnected clients for reuse (`proxy.pool`). Confined to its event loop.
 ///
-/// One is reset when its client goes, so that no lock or transaction outlives it, and the next client logs in on it by
-/// COM_CHANGE_USER: the server itself makes it a fresh session of that account. What is saved is connecting, a tunnel's handshakes and the
-/// server's thread.
+/// A connection is reset when its client disconnects, so that no lock or transaction outlives the client. The next
+/// client logs in with COM_CHANGE_USER, which makes the server start a fresh session for that account. Reuse saves
+/// connecting, a tunnel's handshakes and starting a server thread.
 final class BackendPool: BackendOwner, @unchecked Sendable {  // all state is confined to the loop
     private struct Parked {
         var connection: BackendConnection
         var expiry: Scheduled<Void>
     }
 
-    /// How long one is kept without a client.
+    /// How long an idle connection stays in the pool.
     static let lifetime = TimeAmount.seconds(60)
 
     private let connectionsMax: Int
     private let eventLoop: any EventLoop
-    /// The one that came last is at the end and goes first.
+    /// The idle connections, reused last in, first out.
     private var parked: [Parked] = []
-    /// Being reset.
+    /// Connections whose COM_RESET_CONNECTION is in flight.
     private var resetting: [ObjectIdentifier: BackendConnection] = [:]
     private var isClosed = false
 
-    /// - Parameter connectionsMax: 0 for none: everything that is offered is closed.
+    /// - Parameter connectionsMax: The pool's capacity; 0 disables pooling.
     init(connectionsMax: Int, on eventLoop: any EventLoop) {
         self.connectionsMax = connectionsMax
         self.eventLoop = eventLoop
@@ -32,9 +32,9 @@ final class BackendPool: BackendOwner, @unchecked Sendable {  // all state is co
 
     var count: Int { parked.count }
 
-    /// Takes over a connection that its client's session has no more use for.
+    /// Takes over a connection that its session no longer needs.
     ///
-    /// - Returns: false when there is no room; it stays the caller's.
+    /// - Returns: False if the pool is full or the connection is not reusable. The caller then still owns it.
     func offer(_ connection: BackendConnection) -> Bool {
         guard !isClosed, parked.count + resetting.count < connectionsMax, connection.isReusable else { return false }
         connection.hand(to: self)
@@ -51,7 +51,7 @@ final class BackendPool: BackendOwner, @unchecked Sendable {  // all state is co
         return true
     }
 
-    /// One to log in on; it is the caller's from now on.
+    /// Removes a matching idle connection from the pool and passes ownership to the caller.
     func take(where fits: (BackendConnection) -> Bool) -> BackendConnection? {
         guard let index = parked.lastIndex(where: { fits($0.connection) }) else { return nil }
         let one = parked.remove(at: index)
@@ -59,7 +59,7 @@ final class BackendPool: BackendOwner, @unchecked Sendable {  // all state is co
         return one.connection
     }
 
-    /// Closes those that are of no use any more.
+    /// Closes the pooled connections that match the predicate.
     func discard(where isUseless: (BackendConnection) -> Bool) {
         let useless = parked.filter { isUseless($0.connection) }
         parked.removeAll { isUseless($0.connection) }
@@ -84,7 +84,7 @@ final class BackendPool: BackendOwner, @unchecked Sendable {  // all state is co
     func header(for address: BackendAddress) -> ProxyHeader? { nil }
     func backend(_ backend: BackendConnection, asks payload: ByteBuffer) { discard { $0 === backend } }
     func backendLoggedIn(_ backend: BackendConnection) {}
-    /// Nothing was asked: the server says goodbye.
+    /// Data on an idle connection can only be the error with which the server disconnects.
     func backend(_ backend: BackendConnection, received bytes: inout ByteBuffer) {
         bytes.moveReaderIndex(to: bytes.writerIndex)
         discard { $0 === backend }

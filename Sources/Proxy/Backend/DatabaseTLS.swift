@@ -4,14 +4,14 @@ import NIOCore
 import Synchronization
 import TLS
 
-/// How connections to databases are encrypted (`proxy.database_tls`). There is no way back to plain text.
+/// How connections to databases are encrypted (`proxy.database_tls`). There is no fallback to plain text.
 public final class DatabaseTLS: Sendable {
     public enum Trust: Sendable {
-        /// Whoever answers: keeps out who only listens.
+        /// Accepts any certificate, which only protects against passive eavesdropping.
         case anybody
-        /// Certificates signed by an authority of this PEM file, whomever they name.
+        /// Accepts certificates signed by a CA in this PEM file, without checking the host name.
         case authority(String)
-        /// Those that also name the host, or the address, that was connected to. nil: by an authority that the system trusts.
+        /// Verifies the CA and that the certificate names the dialled host or IP address. Nil uses the system's CAs.
         case name(authority: String?)
     }
 
@@ -21,13 +21,13 @@ public final class DatabaseTLS: Sendable {
     /// For accounts with `REQUIRE SSL`, on connections that would otherwise have no TLS of their own.
     static let forAccounts = try? DatabaseTLS(.anybody)
 
-    /// TLS 1.2 and later.
+    /// Creates a client context that requires TLS 1.2 or later.
     public init(_ trust: Trust) throws(ProxyError) {
         tls = Mutex(try Self.makeContext(trust))
         self.trust = trust
     }
 
-    /// Reads the authorities again; blocks. If they cannot be used, the old ones stay.
+    /// Reloads the CA certificates, with blocking I/O. On failure the old ones stay in use.
     public func reload() throws(ProxyError) {
         let fresh = try Self.makeContext(trust)
         tls.withLock { $0 = fresh }
@@ -45,24 +45,25 @@ public final class DatabaseTLS: Sendable {
         }
     }
 
-    /// Begins TLS on a connection to that address; what is written from now on waits for it.
+    /// Starts TLS on a database connection. Later writes are held until the handshake completes.
     func encrypt(_ context: ChannelHandlerContext, to address: BackendAddress) throws {
         var name: String?
         switch address {
         case .tcp(let host, _), .local(_, let host, _): if IPAddress(host) == nil { name = host }
         case .member:
-            // Inside the tunnel, which has the members' TLS around it.
+            // This TLS session runs inside the tunnel, which is itself encrypted between the members.
             let handler = try TLSHandler(dialling: nil, with: tls.withLock { $0 })
             return try context.pipeline.syncOperations.addHandler(handler, position: .before(context.handler))
         }
-        // An address is compared with that of the connection.
+        // Without a host name, the certificate is checked against the peer's IP address.
         let handler = try TLSHandler(dialling: name, with: tls.withLock { $0 })
         try DirectSocket.addNearestToSocket(handler, to: context.pipeline.syncOperations)
     }
 }
 
 extension ServerError {
-    /// Not with the number that clients have for it: they take none from 2000 on from a server.
+    /// The error for a TLS failure towards the database. It avoids the client library's TLS error code, because clients
+    /// reject such codes (2000 and up) from a server.
     static func withoutTLS(_ reason: String) -> ServerError {
         ServerError(
             code: 1105, sqlState: "HY000",

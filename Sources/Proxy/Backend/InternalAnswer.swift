@@ -1,17 +1,17 @@
 import MariaDBWire
 import NIOCore
 
-/// The answer to a statement of the proxy itself.
+/// The decoded response to a statement that the proxy ran for its own purposes.
 enum InternalAnswer: Equatable {
-    /// OK, or a result set of which the first value matters; nil for NULL, no row and no result set.
+    /// The first value of a result set; nil for NULL, for no rows, and for a plain OK.
     case value(String?)
-    /// OK, with what has changed in the session.
+    /// An OK packet that reports session state changes.
     case changes([SessionChange])
-    /// - Parameter definitions: of its columns, as packets; empty without columns.
+    /// - Parameter definitions: The prepared statement's column definition packets; empty if it has no columns.
     case prepared(statementID: UInt32, definitions: ByteBuffer)
     case error(ServerError)
 
-    /// - Parameter bytes: the whole answer, whose end a ``ResponseReader`` has found.
+    /// - Parameter bytes: The complete response, as delimited by a ``ResponseReader``.
     init(_ bytes: ByteBuffer, shape: ResponseShape, capabilities: Capabilities) {
         var bytes = bytes
         var decoder = PacketDecoder(payloadBytesMax: BackendConnection.internalBytesMax)
@@ -61,7 +61,8 @@ enum InternalAnswer: Equatable {
         return changes
     }
 
-    /// Those of the columns come after those of the parameters, each kind with an EOF packet behind it where that is not deprecated.
+    /// Extracts the column definitions from a COM_STMT_PREPARE response. They follow the parameter definitions; each
+    /// list ends with an EOF packet unless CLIENT_DEPRECATE_EOF is set.
     private static func definitions(_ payloads: [ByteBuffer], _ capabilities: Capabilities) -> ByteBuffer {
         var packets = ByteBuffer()
         let head = payloads[0]

@@ -1,10 +1,10 @@
 import NIOCore
 import NIOPosix
 
-/// Notices lines that are dead although nobody has closed them: the host has lost its power, or a firewall has forgotten the connection and drops
-/// its packets. Without this, Linux waits for a quarter of an hour when bytes are under way, and for two hours otherwise.
+/// Socket options that detect dead TCP connections, for example after a power cut or when a firewall drops their
+/// packets. By default Linux waits 15 minutes with data in flight, and two hours otherwise.
 enum LineTuning {
-    /// From linux/tcp.h.
+    /// TCP socket option numbers from linux/tcp.h.
     private enum Option {
         static let keepIdle: CInt = 4
         static let keepInterval: CInt = 5
@@ -12,10 +12,10 @@ enum LineTuning {
         static let userTimeout: CInt = 18
     }
 
-    /// How long bytes may be under way to a database without an acknowledgement by its host. The server itself may take as long as it likes.
+    /// TCP_USER_TIMEOUT: how long the database's host may leave sent data unacknowledged. It does not limit query time.
     static let silenceMillisecondsMax = 8_000
 
-    /// For connections to databases: a dead line is noticed within seconds, whether or not a command is under way.
+    /// Detects a dead database connection within seconds, with or without a command in flight.
     static func toDatabase(_ bootstrap: ClientBootstrap) -> ClientBootstrap {
         bootstrap
             .channelOption(.socketOption(.so_keepalive), value: 1)
@@ -25,8 +25,8 @@ enum LineTuning {
             .channelOption(option(Option.userTimeout), value: silenceMillisecondsMax)
     }
 
-    /// For clients: the locks of one whose host is gone end within a minute. There is no limit for bytes under way, because a client may
-    /// read its rows as slowly as it likes.
+    /// Detects a dead client within a minute, which releases its locks. There is no user timeout, because a client may
+    /// read its rows arbitrarily slowly.
     static func fromClients(_ bootstrap: ServerBootstrap) -> ServerBootstrap {
         bootstrap
             .childChannelOption(.socketOption(.so_keepalive), value: 1)
@@ -35,7 +35,8 @@ enum LineTuning {
             .childChannelOption(option(Option.keepCount), value: 5)
     }
 
-    /// A server may stop reading a large command or file for longer, for example while it waits for a lock. Linux counts that as silence.
+    /// Suspends or restores TCP_USER_TIMEOUT. A server may stop reading a large command or file, for example while it
+    /// waits for a lock, and that would trigger the timeout.
     static func allowSilence(_ isAllowed: Bool, on channel: any Channel) {
         guard channel.remoteAddress?.ipAddress != nil else { return }
         _ = channel.setOption(option(Option.userTimeout), value: isAllowed ? 0 : silenceMillisecondsMax)

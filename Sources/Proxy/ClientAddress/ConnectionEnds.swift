@@ -1,6 +1,6 @@
 import NIOCore
 
-/// From where to where a client's connection goes, as the client sees it.
+/// The source and destination of a client's TCP connection, as the client sees them.
 struct ConnectionEnds: Hashable, Sendable {
     var source: IPAddress
     var sourcePort: UInt16
@@ -14,7 +14,7 @@ struct ConnectionEnds: Hashable, Sendable {
         self.destinationPort = destinationPort
     }
 
-    /// Of an accepted connection; nil when it is not one of TCP.
+    /// The endpoints of an accepted connection; nil if it is not TCP.
     init?(accepted channel: any Channel) {
         guard let remote = channel.remoteAddress, let local = channel.localAddress,
             let source = IPAddress(remote), let destination = IPAddress(local)

@@ -1,23 +1,23 @@
 import NIOCore
 
-/// An IPv4 or IPv6 address, numeric. What IPv6 says of an IPv4 address (`::ffff:10.0.0.1`) is that IPv4 address.
+/// A numeric IPv4 or IPv6 address. IPv4-mapped addresses (`::ffff:10.0.0.1`) are normalised to IPv4.
 public struct IPAddress: Hashable, Sendable {
-    /// 4 or 16, in network order.
+    /// The address in network byte order: 4 bytes for IPv4, 16 for IPv6.
     public let bytes: [UInt8]
 
     private static let characters = Set("0123456789abcdefABCDEF:.".utf8)
     private static let textBytesMax = 45
     private static let mapped: [UInt8] = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xFF, 0xFF]
 
-    /// - Precondition: 4 or 16 bytes.
+    /// - Precondition: The address has 4 or 16 bytes.
     init(bytes: [UInt8]) {
         precondition(bytes.count == 4 || bytes.count == 16, "an address of \(bytes.count) bytes")
         self.bytes = bytes.count == 16 && bytes.starts(with: Self.mapped) ? Array(bytes.suffix(4)) : bytes
     }
 
-    /// nil for what is no numeric address: a name, or one with a zone.
+    /// Parses a numeric IP address. Nil for a host name, or an address with a zone.
     public init?(_ text: String) {
-        // The system's own parser takes zones, and whatever follows a zero.
+        // The system's address parser would accept zones, and ignore anything after a NUL.
         let allowed = text.utf8.allSatisfy { Self.characters.contains($0) }
         guard allowed, text.utf8.count <= Self.textBytesMax else { return nil }
         do { self.init(try SocketAddress(ipAddress: text, port: 0)) } catch { return nil }
@@ -26,7 +26,7 @@ public struct IPAddress: Hashable, Sendable {
     /// nil for the path of a Unix socket.
     public init?(_ address: SocketAddress) {
         switch address {
-        // `sin_addr` stands behind the family and the port, `sin6_addr` behind the flow label as well.
+        // `sin_addr` follows the family and the port; `sin6_addr` also follows the flow label.
         case .v4(let address): self.init(bytes: withUnsafeBytes(of: address.address) { Array($0[4..<8]) })
         case .v6(let address): self.init(bytes: withUnsafeBytes(of: address.address) { Array($0[8..<24]) })
         case .unixDomainSocket: return nil
@@ -35,7 +35,7 @@ public struct IPAddress: Hashable, Sendable {
 
     public var isIPv4: Bool { bytes.count == 4 }
 
-    /// As IPv6 has it.
+    /// The 16-byte IPv6 form; IPv4-mapped for an IPv4 address.
     var wide: [UInt8] { isIPv4 ? Self.mapped + bytes : bytes }
 }
 

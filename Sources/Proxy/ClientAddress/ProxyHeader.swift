@@ -1,32 +1,32 @@
 import NIOCore
 
-/// The header of the PROXY protocol, version 1 (text) or 2 (binary): what stands before a server says by it whose connection it
-/// passes on (haproxy.org/download/3.0/doc/proxy-protocol.txt).
+/// A PROXY protocol header, version 1 (text) or 2 (binary), with which a load balancer passes on the client's address
+/// (haproxy.org/download/3.0/doc/proxy-protocol.txt).
 struct ProxyHeader: Equatable {
-    /// nil: the other side's own connection, or one whose ends it does not tell; the real ones count.
+    /// Nil for a LOCAL or UNKNOWN header, in which case the socket's own addresses apply.
     var ends: ConnectionEnds?
 
     enum Reading: Equatable {
-        /// These bytes begin something else. Nothing was taken.
+        /// The input does not start with a PROXY header. Nothing was consumed.
         case absent
-        /// So far they could be one; more is needed. Nothing was taken.
+        /// The input may start with a PROXY header, but more bytes are needed. Nothing was consumed.
         case incomplete
-        /// Taken.
+        /// A complete PROXY header was parsed and consumed.
         case header(ProxyHeader)
     }
 
-    /// A version 1 header with its line's end, by the protocol.
+    /// The protocol's size limit for a version 1 header, including CRLF.
     static let textBytesMax = 107
-    /// A version 2 header with whatever it carries besides addresses.
+    /// The size limit for a version 2 header, including its TLV extensions.
     static let binaryBytesMax = 4_096
 
     static let signature: [UInt8] = [0x0D, 0x0A, 0x0D, 0x0A, 0x00, 0x0D, 0x0A, 0x51, 0x55, 0x49, 0x54, 0x0A]
     private static let word = Array("PROXY ".utf8)
     private static let fixedBytes = 16
 
-    /// Takes a header from the front of `bytes` when there is one. No command or login of MySQL's protocol begins like one.
+    /// Consumes a PROXY header if `bytes` starts with one. No MySQL command or login starts with the same bytes.
     ///
-    /// - Parameter isWelcome: whether there may be one; where not, one that begins is an error.
+    /// - Parameter isWelcome: Whether this peer may send a header. If not, a header is an error.
     static func read(from bytes: inout ByteBuffer, isWelcome: Bool) throws(ProxyHeaderError) -> Reading {
         for mark in [word, signature] where mark.starts(with: bytes.readableBytesView.prefix(mark.count)) {
             guard bytes.readableBytes >= mark.count else { return .incomplete }
@@ -99,7 +99,7 @@ struct ProxyHeader: Equatable {
         return .header(header)
     }
 
-    /// What follows the addresses is not looked at.
+    /// Reads the addresses and ports of a version 2 header, ignoring any TLV extensions.
     private static func readEnds(_ body: inout ByteBuffer, family: UInt8) throws(ProxyHeaderError) -> ConnectionEnds? {
         let addressBytes: Int
         switch family {
@@ -116,7 +116,7 @@ struct ProxyHeader: Equatable {
             destinationPort: destinationPort)
     }
 
-    /// Writes version 2 with nothing but the ends.
+    /// Writes a version 2 header without TLV extensions.
     func write(to buffer: inout ByteBuffer) {
         buffer.writeBytes(Self.signature)
         guard let ends else { return _ = buffer.writeMultipleIntegers(UInt8(0x20), UInt8(0), UInt16(0)) }
@@ -132,7 +132,7 @@ struct ProxyHeader: Equatable {
     init(ends: ConnectionEnds?) { self.ends = ends }
 }
 
-/// Why bytes that begin as a PROXY header are none.
+/// Why a PROXY header is malformed or not allowed.
 struct ProxyHeaderError: Error, Equatable, CustomStringConvertible {
     var description: String
     init(_ description: String) { self.description = description }

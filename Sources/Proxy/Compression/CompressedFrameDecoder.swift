@@ -1,11 +1,11 @@
 import NIOCore
 
-/// Turns a client's frames into the bytes in them, a bounded part at a time, however much a frame claims to hold.
+/// Decompresses a client's frames in bounded chunks, whatever uncompressed length a frame declares.
 struct CompressedFrameDecoder {
     private enum State {
         case header
         case plain(left: Int)
-        /// `claimed` is what is left of the length that the frame's header claims.
+        /// Inside a compressed frame. `claimed` is the remainder of the uncompressed length that its header declares.
         case deflated(left: Int, claimed: Int, Inflater)
     }
 
@@ -14,7 +14,7 @@ struct CompressedFrameDecoder {
 
     init(tools: CompressionTools) { self.tools = tools }
 
-    /// The next bytes, at most `plainBytesMax`; nil when more of `bytes` is needed. What was used is consumed.
+    /// Consumes input and returns up to `plainBytesMax` uncompressed bytes; nil when more input is needed.
     mutating func next(
         from bytes: inout ByteBuffer, numbers: inout FrameNumbers, plainBytesMax: Int
     ) throws(CompressionError) -> ByteBuffer? {
@@ -58,7 +58,8 @@ struct CompressedFrameDecoder {
     private mutating func inflate(
         _ bytes: inout ByteBuffer, _ left: Int, _ claimed: Int, _ inflater: Inflater, _ plainBytesMax: Int
     ) throws(CompressionError) -> ByteBuffer {
-        // One byte of room beyond what is claimed: it shows a stream that holds more, and lets one that does not come to its end.
+        // One spare output byte detects a zlib stream that is longer than declared, and lets a correct one reach its
+        // end marker.
         let roomBytes = min(claimed + 1, plainBytesMax)
         var plain = ByteBuffer()
         var progress = Inflater.Progress(consumed: 0, produced: 0, isEnded: false)

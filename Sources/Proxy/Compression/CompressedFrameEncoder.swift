@@ -1,11 +1,11 @@
 import MariaDBWire
 import NIOCore
 
-/// Puts packets for a client into frames.
+/// Packs the packets for a client into compressed frames.
 ///
-/// A packet of up to 16 MB comes whole in one frame, as many small ones as are there together, and a header is never cut: clients rely on
-/// more of what servers do than the protocol says (Connector/Python puts no more than two frames together). So of a large packet the
-/// compressed bytes are held until its end, 16 MB at most; nothing else is.
+/// A packet of up to 16 MB stays in one frame, small packets share a frame, and a header is never split. Clients rely
+/// on this server behaviour although the protocol does not promise it (Connector/Python joins at most two frames). So
+/// the compressed bytes of a large packet, 16 MB at most, are buffered until it ends; nothing else is.
 struct CompressedFrameEncoder {
     private enum State {
         case header
@@ -15,21 +15,21 @@ struct CompressedFrameEncoder {
 
     private let tools: CompressionTools
     private var state = State.header
-    /// A header that has not come whole.
+    /// The bytes of an incomplete packet header.
     private var header = ByteBuffer()
-    /// Packets for the next frame; the first ``wholeBytes`` are whole ones.
+    /// Uncompressed packets for the next frame. The first ``wholeBytes`` bytes are complete packets.
     private var plain = ByteBuffer()
     private var wholeBytes = 0
 
     init(tools: CompressionTools) { self.tools = tools }
 
-    /// Whether no packet has been begun that has not ended.
+    /// Whether the output is at a packet boundary.
     var isBetweenPackets: Bool {
         if case .header = state { return header.readableBytes == 0 }
         return false
     }
 
-    /// Takes bytes of a stream of packets; `emit` gets frames that are full.
+    /// Appends bytes of a packet stream, and passes each full frame to `emit`.
     mutating func append(_ bytes: ByteBuffer, _ numbers: inout FrameNumbers, emit: (ByteBuffer) -> Void) {
         var bytes = bytes
         while bytes.readableBytes > 0 {
@@ -56,12 +56,12 @@ struct CompressedFrameEncoder {
         }
     }
 
-    /// Gives the whole packets that there are.
+    /// Emits a frame with all complete packets that are buffered.
     mutating func flush(_ numbers: inout FrameNumbers, emit: (ByteBuffer) -> Void) {
         guard wholeBytes > 0, let packets = plain.readSlice(length: wholeBytes) else { return }
         emit(frame(packets, number: numbers.takeNext()))
         wholeBytes = 0
-        // An idle client holds nothing.
+        // Release the buffer, so that an idle client holds no memory.
         plain = plain.readableBytes == 0 ? ByteBuffer() : ByteBuffer(bytes: plain.readableBytesView)
     }
 
@@ -108,9 +108,9 @@ struct CompressedFrameEncoder {
     }
 }
 
-/// A frame for a packet that does not come at once.
+/// A frame for one large packet, compressed incrementally as the packet arrives.
 final class LargeFrame {
-    /// What zlib makes of this is never longer than a frame may be.
+    /// The most input for which zlib's worst-case output still fits in a frame.
     static let plainBytesMax = CompressedFraming.payloadBytesMax - (64 << 10)
 
     private let plainBytes: Int
@@ -119,7 +119,7 @@ final class LargeFrame {
     private let deflater: Deflater
     private var output = ByteBuffer()
 
-    /// - Parameter plainBytes: what is to come; the frame takes what it can of it.
+    /// - Parameter plainBytes: The remaining length of the packet. The frame takes at most ``plainBytesMax`` of it.
     init(plainBytes: Int, _ tools: CompressionTools) {
         self.plainBytes = min(plainBytes, Self.plainBytesMax)
         plainLeft = self.plainBytes
@@ -128,7 +128,7 @@ final class LargeFrame {
         output.writeCompressedHeader(length: 0, number: 0, plainBytes: 0)
     }
 
-    /// - Parameter part: no more than ``plainLeft``.
+    /// - Parameter part: The next bytes to compress, at most ``plainLeft``.
     func append(_ part: ByteBuffer) {
         plainLeft -= part.readableBytes
         part.withUnsafeReadableBytes { deflater.append($0, isLast: plainLeft == 0, to: &output) }

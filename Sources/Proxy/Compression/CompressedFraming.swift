@@ -1,17 +1,17 @@
-/// The compressed protocol, which carries the packets of the ordinary one in frames: the frame's length (3 bytes, without this header), a
-/// number (1 byte), the length before compression (3 bytes; 0: the bytes are as they are), then a zlib stream of its own. Packets and frames
-/// begin and end independently of each other. (MariaDB knowledge base, "0 - Packet", compressed packets.)
+/// The compressed protocol, which wraps ordinary packets in frames: payload length (3 bytes), sequence number (1),
+/// uncompressed length (3; 0 if not compressed), then a self-contained zlib stream. Packet and frame boundaries are
+/// independent. (MariaDB knowledge base, "0 - Packet", compressed packets.)
 enum CompressedFraming {
     static let headerBytes = 7
-    /// What the lengths of 3 bytes can say.
+    /// The largest value of a 3-byte length field.
     static let payloadBytesMax = 0xFF_FFFF
-    /// Shorter ones grow by compression (MIN_COMPRESS_LENGTH of the servers).
+    /// Shorter payloads are sent uncompressed, because they would grow (MariaDB's MIN_COMPRESS_LENGTH).
     static let compressedBytesMin = 50
-    /// Of several packets to a client; larger ones have frames of their own.
+    /// The uncompressed size limit of a frame that several packets share. A larger packet gets its own frame.
     static let plainBytesPerFrame = 64 << 10
 }
 
-/// Why a client's frames can't be taken; the server's own words.
+/// An invalid compressed frame from a client, with the error code and message that MariaDB would send.
 struct CompressionError: Error, Equatable {
     var code: UInt16
     var message: String
@@ -27,10 +27,11 @@ struct CompressionError: Error, Equatable {
     }
 }
 
-/// The numbers of frames, which both directions share: a command begins at 0, whoever answers goes on after the other's last.
+/// The sequence numbers of compressed frames, shared by both directions: a command starts at 0, and a response
+/// continues after the peer's last number.
 ///
-/// A client may send its next command before the answer to the last one has come: then frames of both are under way, and an answer begins
-/// where ``commandBegins()`` is called.
+/// A client may pipeline commands, so frames of two commands can be in flight. ``commandBegins()`` marks where the next
+/// response starts.
 struct FrameNumbers: Equatable {
     private var next: UInt8 = 0
     private var lastReceived: UInt8 = 0
@@ -41,10 +42,10 @@ struct FrameNumbers: Equatable {
         lastReceived = number
     }
 
-    /// The command that came last is the one that is answered from now on.
+    /// Numbers the following frames as the response to the last command received.
     mutating func commandBegins() { next = lastReceived &+ 1 }
 
-    /// For a frame to the client.
+    /// Returns the sequence number for the next frame to the client.
     mutating func takeNext() -> UInt8 {
         defer { next &+= 1 }
         return next

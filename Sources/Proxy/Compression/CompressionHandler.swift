@@ -1,11 +1,11 @@
 import MariaDBWire
 import NIOCore
 
-/// Between the socket (or its TLS) and a session whose client asked for compression, from the end of its login on: the session sees packets
-/// as of any other client.
+/// Implements the compressed protocol after the login. It sits between the socket (or TLS) and the session, which sees
+/// ordinary packets.
 ///
-/// What a client sent is uncompressed only as fast as the session takes it: while the channel does not read, compressed bytes wait as they
-/// are.
+/// Input is decompressed only as fast as the session consumes it: while the channel is not reading, bytes stay
+/// compressed.
 final class CompressionHandler: ChannelDuplexHandler {
     typealias InboundIn = ByteBuffer
     typealias InboundOut = ByteBuffer
@@ -15,21 +15,21 @@ final class CompressionHandler: ChannelDuplexHandler {
     private var decoder: CompressedFrameDecoder
     private var encoder: CompressedFrameEncoder
     private var numbers = FrameNumbers()
-    /// Compressed, and not taken yet.
+    /// Compressed input that is not decoded yet.
     private var received: ByteBuffer
     private var isDecoding = false
-    /// There may be more in ``received`` than the session wanted.
+    /// Decoding stopped because of backpressure, so ``received`` may hold more frames.
     private var isPaused = false
     private var isBroken = false
 
-    /// - Parameter rest: what the client has sent after its login, and nobody has looked at.
+    /// - Parameter rest: Unparsed bytes that the client sent after its login.
     init(tools: CompressionTools, rest: ByteBuffer) {
         decoder = CompressedFrameDecoder(tools: tools)
         encoder = CompressedFrameEncoder(tools: tools)
         received = rest
     }
 
-    /// The session takes the next command: its answer is numbered from there.
+    /// Call when the session starts a command, to restart the frame sequence numbers for its response.
     func commandBegins() { numbers.commandBegins() }
 
     // MARK: From the client
@@ -72,7 +72,7 @@ final class CompressionHandler: ChannelDuplexHandler {
     }
 
     private func isWanted(_ context: ChannelHandlerContext) -> Bool {
-        // A channel without the option reads always, a closed one never.
+        // A channel without the autoRead option always reads; a closed channel never does.
         do { return try context.channel.syncOptions?.getOption(.autoRead) ?? true } catch {
             return context.channel.isActive
         }
@@ -81,7 +81,7 @@ final class CompressionHandler: ChannelDuplexHandler {
     private func refuse(_ error: CompressionError, _ context: ChannelHandlerContext) {
         isBroken = true
         received = ByteBuffer()
-        // In the midst of an answer no client would understand it.
+        // A client can only parse an ERR packet at a packet boundary.
         if encoder.isBetweenPackets {
             var payload = ByteBuffer()
             ServerError(code: error.code, sqlState: "08S01", message: error.message).write(to: &payload)
@@ -101,7 +101,7 @@ final class CompressionHandler: ChannelDuplexHandler {
 
     // MARK: To the client
 
-    /// - Parameter promise: nobody asks for one here; it says that the bytes were taken.
+    /// - Parameter promise: Succeeds once the bytes are buffered, not sent. The proxy never passes one.
     func write(context: ChannelHandlerContext, data: NIOAny, promise: EventLoopPromise<Void>?) {
         encoder.append(unwrapOutboundIn(data), &numbers) { context.write(wrapOutboundOut($0), promise: nil) }
         promise?.succeed()

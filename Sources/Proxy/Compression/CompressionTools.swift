@@ -1,17 +1,17 @@
 import NIOCore
 
-/// The streams of zlib that the sessions of one event loop share, made when the first asks. Confined to that loop.
+/// The zlib streams that the sessions of one event loop share, created on first use. Confined to that loop.
 final class CompressionTools {
     private lazy var deflater = Deflater()
     private lazy var scratch = UnsafeMutableRawBufferPointer.allocate(
         byteCount: CompressedFraming.plainBytesPerFrame, alignment: 1)
     private var hasScratch = false
     private var spareDeflater: Deflater?
-    /// Those of no frame at the moment.
+    /// Idle inflaters, kept for reuse.
     private var inflaters: [Inflater] = []
     private static let sparesMax = 4
 
-    /// For one frame: a client whose frames come whole needs one only for a moment.
+    /// Lends an inflater for one frame, so that clients hold none between frames.
     func takeInflater() -> Inflater {
         guard let one = inflaters.popLast() else { return Inflater() }
         one.reset()
@@ -29,7 +29,7 @@ final class CompressionTools {
         return true
     }
 
-    /// For one frame whose bytes don't come at once.
+    /// Lends a deflater for one frame that is compressed incrementally.
     func takeDeflater() -> Deflater {
         guard let one = spareDeflater else { return Deflater() }
         spareDeflater = nil

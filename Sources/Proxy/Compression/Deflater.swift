@@ -1,9 +1,10 @@
 import CZlib
 import NIOCore
 
-/// Makes zlib streams, one after the other. About 256 KB.
+/// A reusable zlib compressor. It takes about 256 KB of memory.
 final class Deflater {
-    /// Of rows as text in pieces of 64 KB, level 4 left 0.36 at 82 MB/s, level 6 (the servers' own) 0.34 at 38 MB/s.
+    /// On 64 KB chunks of text rows, zlib level 4 compresses to 36 % at 82 MB/s, and MariaDB's level 6 to 34 % at 38
+    /// MB/s.
     static let level: Int32 = 4
 
     private let stream: UnsafeMutablePointer<z_stream>
@@ -20,10 +21,9 @@ final class Deflater {
         stream.deallocate()
     }
 
-    /// Begins another stream.
     func reset() { deflateReset(stream) }
 
-    /// Goes on with a stream that comes in parts.
+    /// Compresses the next chunk of the current zlib stream.
     func append(_ input: UnsafeRawBufferPointer, isLast: Bool, to output: inout ByteBuffer) {
         stream.pointee.next_in = UnsafeMutablePointer(
             mutating: input.baseAddress?.assumingMemoryBound(to: UInt8.self))
@@ -41,9 +41,9 @@ final class Deflater {
         }
     }
 
-    /// One piece, to a stream of its own.
+    /// Compresses `input` into a self-contained zlib stream.
     ///
-    /// - Returns: how many bytes of `output` are taken; nil when it has not room for all.
+    /// - Returns: The compressed length; nil if `output` is too small.
     func deflate(_ input: UnsafeRawBufferPointer, into output: UnsafeMutableRawBufferPointer) -> Int? {
         deflateReset(stream)
         stream.pointee.next_in = UnsafeMutablePointer(

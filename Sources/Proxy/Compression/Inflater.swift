@@ -1,6 +1,6 @@
 import CZlib
 
-/// Reads a zlib stream piece by piece. About 40 KB.
+/// A reusable, incremental zlib decompressor. It takes about 40 KB of memory.
 final class Inflater {
     private let stream: UnsafeMutablePointer<z_stream>
 
@@ -16,7 +16,6 @@ final class Inflater {
         stream.deallocate()
     }
 
-    /// Begins another stream.
     func reset() { inflateReset(stream) }
 
     struct Progress {
@@ -25,7 +24,7 @@ final class Inflater {
         var isEnded: Bool
     }
 
-    /// Goes on as far as `input` and the room in `output` (not empty) allow. Throws when the bytes are no zlib stream.
+    /// Decompresses until `input` is exhausted or `output`, which must not be empty, is full. Throws on invalid data.
     func inflate(
         _ input: UnsafeRawBufferPointer, into output: UnsafeMutableRawBufferPointer
     ) throws(CompressionError) -> Progress {
@@ -35,7 +34,7 @@ final class Inflater {
         stream.pointee.next_out = output.baseAddress?.assumingMemoryBound(to: UInt8.self)
         stream.pointee.avail_out = UInt32(output.count)
         let result = CZlib.inflate(stream, Z_NO_FLUSH)
-        // Z_BUF_ERROR: nothing could be done with what there is, and more may come.
+        // Z_BUF_ERROR only means that zlib needs more input to make progress.
         guard result == Z_OK || result == Z_STREAM_END || result == Z_BUF_ERROR else {
             throw .damaged("zlib says \(result)")
         }

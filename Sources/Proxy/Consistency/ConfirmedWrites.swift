@@ -5,24 +5,25 @@ import Synchronization
 struct ConfirmedWrites: Equatable {
     /// Covers the writes whose GTIDs are known.
     private(set) var position = GTIDPosition()
-    /// Counts the times when ``position`` missed a write.
+    /// Counts the confirmed writes and leader changes that ``position`` does not cover.
     private(set) var gaps: UInt64 = 0
     private var closedGaps: UInt64 = 0
-    /// Of the leader that ``position`` is from.
+    /// The epoch of the leader from which ``position`` comes.
     private var epoch: UInt64 = 0
-    /// A command has waited for the leader in vain since the last write. Later reads do not wait again.
+    /// A command has timed out waiting for the leader since the last write. Later reads do not wait again.
     private(set) var isLeaderLost = false
 
-    /// Only the leader's own position is certain to cover all writes.
+    /// Whether ``position`` may miss a confirmed write, so that a causal read must query the leader's position.
     var hasGap: Bool { closedGaps < gaps }
 
-    /// - Parameter gtid: Nil if the server did not report it.
+    /// - Parameter gtid: The write's GTID; nil if the server did not report it.
     mutating func confirm(_ gtid: GTID?, epoch: UInt64) {
         isLeaderLost = false
         if let gtid, epoch == self.epoch { position.advance(to: gtid) } else { gaps += 1 }
     }
 
-    /// - Parameter earlier: The writes when the command began. Any later one shows that the leader was there.
+    /// - Parameter earlier: The confirmed writes when the command began. Any later write proves that the leader was
+    ///   reachable.
     mutating func leaderTimedOut(since earlier: ConfirmedWrites) { if self == earlier { isLeaderLost = true } }
 
     /// A failover between sites can lose writes. No replica would ever reach their GTIDs, so the new leader is asked.

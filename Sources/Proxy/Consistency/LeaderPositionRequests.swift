@@ -10,9 +10,9 @@ final class LeaderPositionRequests {
         let connection: BackendConnection
         /// The connection has `wsrep_sync_wait`, so its position includes the writes on other Galera nodes.
         let isSynced: Bool
-        /// False once the session has left the connection.
+        /// Returns false once the session no longer waits for the position on this connection.
         let isWaiting: () -> Bool
-        /// Gets nil if the server refused the request.
+        /// Called with the leader's GTID position, or with nil if the query failed.
         let resume: (GTIDPosition?) -> Void
     }
 
@@ -21,7 +21,7 @@ final class LeaderPositionRequests {
     private var inFlight = 0
     private var timer: Scheduled<Void>?
 
-    /// Between two requests in flight.
+    /// The minimum interval between overlapping position requests.
     private static let spacing = TimeAmount.milliseconds(2)
 
     init(worker: ProxyWorker) { self.worker = worker }

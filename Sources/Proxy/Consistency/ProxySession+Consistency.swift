@@ -1,7 +1,7 @@
 import ClusterCore
 import NIOCore
 
-/// Shares positions with the proxy's other sessions.
+/// Shares GTID positions with the proxy's other sessions, for causal reads.
 extension ProxySession {
     /// Must be called before the client can see the packet that confirms a commit.
     func publishCommit(at backend: BackendConnection) {
@@ -9,7 +9,8 @@ extension ProxySession {
         worker.shared.writes.update { $0.confirm(commit.gtid, epoch: backend.epoch) }
     }
 
-    /// The view alone cannot tell: a standby site keeps its leader while the link is down.
+    /// Notifies other sessions that the leader is unreachable. The cluster view does not show this: a standby site
+    /// keeps its leader while the link is down.
     func publishLeaderTimeout() {
         guard machine.current?.isSent == false else { return }
         worker.shared.writes.update { $0.leaderTimedOut(since: machine.confirmed) }
@@ -29,7 +30,8 @@ extension ProxySession {
             })
     }
 
-    /// - Parameter isOwn: A client can name any position, so a timeout says nothing about the replica.
+    /// - Parameter isOwn: The position is the session's own. A client can set any position, so a timeout does not mark
+    ///   the replica as lagging.
     func awaitPosition(_ position: GTIDPosition, isOwn: Bool, by step: SessionStep, at backend: BackendConnection) {
         let address = backend.address
         if worker[address].applied.covers(position) { return tell { $0.answered(.value("0"), at: .replica) } }

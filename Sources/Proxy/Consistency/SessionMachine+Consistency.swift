@@ -19,7 +19,8 @@ extension SessionMachine {
         }
     }
 
-    /// Without a leader, the last writes may never arrive. That must not stop the reads of all other sessions for good.
+    /// Whether causal reads skip other sessions' writes. Without a leader those may never arrive, which must not block
+    /// all reads indefinitely.
     private var hasGivenUpOnLeader: Bool { allowsStaleReads && (isWaitOver || confirmed.isLeaderLost) }
 
     /// Whether the leader must answer, because the replica lacks the writes of other sessions.
@@ -53,7 +54,7 @@ extension SessionMachine {
     /// Takes the answer to ``SessionStep/leaderPosition``; nil for an error.
     mutating func leaderReported(_ position: GTIDPosition?) -> Action {
         leader?.step = nil
-        // The request may be from an earlier command, which stopped waiting.
+        // Ignore a position that was requested by an earlier command, which has stopped waiting.
         guard current?.hasRequestedPosition == true else { return next() }
         current?.leaderPosition = position
         current?.missesOthersWrites = position == nil
@@ -73,7 +74,8 @@ extension SessionMachine {
         }
     }
 
-    /// Makes the primary site's node wait for the writes on its cluster's other nodes. Nil if it does, or need not.
+    /// The statement that sets `wsrep_sync_wait` on the primary site's Galera node for a fresh read. Nil if it is set
+    /// or not needed.
     func syncWaitStep(for request: ClientCommand) -> SessionStep? {
         guard servers.isGalera, request.takesSnapshot, consistency(of: request) == .fresh, !syncsAtLeader, let leader
         else { return nil }
@@ -100,7 +102,8 @@ extension SessionMachine {
         return run(.awaiting(position, isOwn: true, timeout: causalTimeout), at: .replica)
     }
 
-    /// The replica is behind, so the leader must answer. Only SHOW, SET and USE stay, which replicas get when there is no leader.
+    /// Reroutes the command to the leader, because the replica is lagging. SHOW, SET and USE stay on the replica, since
+    /// they only go there when there is no leader.
     mutating func readAtLeader() {
         if current?.summary.route == .anywhere { current?.acceptsOldRows = true } else { current?.wantsLeader = true }
     }

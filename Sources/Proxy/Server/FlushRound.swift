@@ -1,25 +1,23 @@
 import NIOCore
 
-/// Whose channel has something to flush.
+/// A connection whose flush can be deferred to the end of the event loop tick.
 protocol FlushOwner: AnyObject {
     func flushNow()
 }
 
-/// Sends together what the connections of one event loop have written in a round of the loop.
+/// Flushes the connections of one event loop together, at the end of the loop's tick, after all pending reads.
 ///
-/// It does so at the end of the round, when everything that had come is read. A write wakes the reader at the other end, which would
-/// take the processor away in the middle of the round.
-///
-/// Confined to its event loop.
+/// A socket write wakes the process at the other end, which would preempt the loop in the middle of the tick. Confined
+/// to its event loop.
 final class FlushRound {
     private let eventLoop: any EventLoop
     private var owners: [any FlushOwner] = []
-    /// The array of the round before, empty, for the next one.
+    /// The previous tick's array, emptied and kept to avoid an allocation.
     private var spare: [any FlushOwner] = []
 
     init(on eventLoop: any EventLoop) { self.eventLoop = eventLoop }
 
-    /// Each owner once a round.
+    /// Schedules a flush. Add each connection at most once per tick.
     func add(_ owner: any FlushOwner) {
         owners.append(owner)
         guard owners.count == 1 else { return }
@@ -28,7 +26,7 @@ final class FlushRound {
     }
 
     private func flush() {
-        // A flush may bring about reads, which may write: that is for another round.
+        // A flush can trigger reads and further writes. Those are flushed in the next tick.
         var round = owners
         owners = spare
         spare = []

@@ -7,9 +7,9 @@ import NIOPosix
 import Probes
 import ServiceLifecycle
 
-/// The MySQL endpoint as a service: reads go to the replica beside it, everything else to the leader, wherever that is.
+/// The MySQL endpoint as a service: reads go to a replica, everything else to the current leader.
 ///
-/// It runs on loops of its own. What it knows of the cluster is what ``update(_:)`` was last given.
+/// It runs on its own event loops, and learns the cluster's state only through ``update(_:)``.
 public final class MySQLProxy: Service {
     private let configuration: ProxyConfiguration
     private let workers: [ProxyWorker]
@@ -46,7 +46,7 @@ public final class MySQLProxy: Service {
         }
     }
 
-    /// Tells all sessions how the cluster is now.
+    /// Publishes a new cluster view to all sessions.
     public func update(_ view: ProxyView) {
         told.withLockedValue { $0 = view }
         for worker in workers { worker.eventLoop.execute { worker.update(view) } }
@@ -54,17 +54,17 @@ public final class MySQLProxy: Service {
 
     var anyEventLoop: any EventLoop { group.next() }
 
-    /// What it was told last.
+    /// The cluster view last passed to ``update(_:)``.
     public var view: ProxyView { told.withLockedValue { $0 } }
 
-    /// From now on for so long nobody else than the leader of the last view can have become leader; reads that must be the latest
-    /// wait when that is over. Without a first call they never do.
+    /// Extends the leader lease: for this long, no other leader can have been elected. Reads that must be up to date
+    /// wait once it expires. Until the first call they never wait.
     public func trustLeader(for time: TimeAmount) { shared.trustLeader(until: .now() + time) }
 
     /// On a bridge with automatic failover, no command goes to the primary site after `deadline`. Nil sets no limit.
     public func setSiteLease(until deadline: NIODeadline?) { shared.setSiteLease(until: deadline) }
 
-    /// The id of the view's drain, once no session is busy at the leader.
+    /// The id of the current switchover drain once no session is busy on the leader; nil until then.
     public func completedDrain() async -> UInt32? {
         guard let id = view.drain else { return nil }
         for worker in workers {
@@ -73,17 +73,15 @@ public final class MySQLProxy: Service {
         return id
     }
 
-    /// How many clients there may be.
     public var connectionsMax: Int { configuration.connectionsMax }
 
-    /// How many clients are connected.
     public var connectionCount: Int { shared.count }
 
-    /// What was counted since the start, on all loops together.
+    /// The proxy's counters since startup, summed over all event loops.
     public func counters() async -> ProxyCounters {
         var sum = ProxyCounters()
         for worker in workers {
-            // A loop that has ended has nothing to say.
+            // Skip event loops that have shut down.
             do { sum.add(try await worker.eventLoop.submit { worker.snapshot }.get()) } catch { continue }
         }
         return sum
@@ -99,7 +97,7 @@ public final class MySQLProxy: Service {
         }
     }
 
-    /// Listens until the shutdown; sessions end with it.
+    /// Accepts clients until graceful shutdown, then closes all sessions.
     public func run() async throws {
         let listener: any Channel
         do { listener = try await bind() } catch {
@@ -155,14 +153,14 @@ public enum ProxyError: Error, CustomStringConvertible {
     }
 }
 
-/// Tells a client that there is no room for it, as MariaDB does.
+/// Rejects a client with MariaDB's "Too many connections" error.
 private final class FullHouse: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
 
     func channelActive(context: ChannelHandlerContext) {
         var payload = ByteBuffer()
-        // Before the client has said what it can, an error has no SQLSTATE.
+        // An ERR packet has no SQLSTATE before capabilities are negotiated.
         payload.writeInteger(UInt8(0xFF))
         payload.writeInteger(UInt16(1040), endianness: .little)
         payload.writeString("Too many connections")

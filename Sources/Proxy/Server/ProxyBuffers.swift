@@ -1,24 +1,25 @@
 import NIOCore
 
-/// What one connection may hold: reads grow with the stream, writes stop the other side's reading.
+/// Per-connection buffer limits. Read buffers grow with throughput; a full write buffer pauses reading from the other
+/// side.
 enum ProxyBuffers {
     static let waterMark = ChannelOptions.Types.WriteBufferWaterMark(low: 64 << 10, high: 256 << 10)
     static let reads = PassingReads()
-    /// With more than one SwiftNIO keeps as many buffers on every connection.
+    /// One read per wakeup, because SwiftNIO would retain one buffer for each on every connection.
     static let messagesPerRead: UInt = 1
 }
 
-/// Buffers for what is passed on at once: a new one for each read, so that a connection on which nothing happens holds none.
+/// Allocates a new buffer for each read, so that idle connections hold none.
 ///
-/// SwiftNIO's own allocators leave every connection the buffers of its last reads, in the size of the largest of them. Here only
-/// the first, small one stays with it: what is read into it are greetings and logins. Needs
-/// ``ProxyBuffers/messagesPerRead``.
+/// SwiftNIO's allocators leave each connection its recent buffers, at the largest size used. Here it only retains the
+/// first, small buffer, which receives the greeting or login. Requires ``ProxyBuffers/messagesPerRead``.
 struct PassingReads: RecvByteBufferAllocator {
     static let firstBytes = 256
-    /// As much as the allocator hands out from its fastest lists.
+    /// The largest allocation that malloc serves from its fastest free lists.
     static let bytesMin = 1 << 10
     static let bytesMax = 128 << 10
-    /// So many short reads in succession, and the next ones are half as large: answers of all sizes come in turns.
+    /// After this many consecutive short reads the buffer size is halved. It is not done sooner, as response sizes
+    /// vary.
     static let shortReadsMax = 32
 
     private(set) var bytes = Self.firstBytes
@@ -26,10 +27,10 @@ struct PassingReads: RecvByteBufferAllocator {
 
     func buffer(allocator: ByteBufferAllocator) -> ByteBuffer { allocator.buffer(capacity: bytes) }
 
-    /// None: a buffer is never taken again.
+    /// Returns nil, so that SwiftNIO never reuses a buffer.
     func nextBufferSize() -> Int? { nil }
 
-    /// - Returns: true, for SwiftNIO not to take the first buffer again.
+    /// - Returns: Always true, so that SwiftNIO does not reuse the first buffer.
     mutating func record(actualReadBytes: Int) -> Bool {
         if bytes < Self.bytesMin {
             bytes = Self.bytesMin

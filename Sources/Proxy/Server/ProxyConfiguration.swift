@@ -11,29 +11,29 @@ public struct ProxyConfiguration: Sendable {
     public var failoverWait = TimeAmount.seconds(10)
     /// How long a causal read may wait for the replica before it goes to the leader.
     public var causalTimeout = TimeAmount.milliseconds(500)
-    /// Whether reads go on at the replica while there is no leader.
+    /// Whether replicas keep serving reads while there is no leader.
     public var allowsStaleReads = true
-    /// For logging in: from the connection to the end of the authentication.
+    /// The time limit from accepting a connection to the end of its authentication.
     public var loginTimeout = TimeAmount.seconds(10)
-    /// Whether the databases take loopback for `localhost`: not with `skip_name_resolve`.
+    /// Whether the databases resolve loopback addresses to `localhost`; false with `skip_name_resolve`.
     public var resolvesLoopback = true
-    /// Connections to databases that are kept for the next clients, on each event loop; 0 for none.
+    /// How many idle database connections each event loop pools; 0 disables pooling.
     public var poolMax = 0
-    /// From where a PROXY header may come before a client's login.
+    /// The networks that may send a PROXY header before a client's login.
     public var proxyProtocolNetworks: [IPNetwork] = []
-    /// Whether databases are told the clients' addresses, by a header of the same kind.
+    /// Whether every database connection starts with a PROXY header that carries the client's address.
     public var tellsClientAddress = false
-    /// Whether the databases would believe that of the agents beside them.
+    /// Whether the databases accept PROXY headers from their local agents.
     public var databasesTakeHeaders = false
     /// Whether a write is confirmed only while the leader's binary log is on. In a cluster, it has bypassed the quorum otherwise.
     public var requiresBinlog = false
-    /// Gets a line for wrong logins, for the history.
+    /// Records a failed login in the event history.
     public var journal: @Sendable (String) -> Void = { _ in }
-    /// For clients that ask for TLS; nil offers none.
+    /// The certificate for clients that request TLS; nil disables TLS.
     public var tls: ServerCertificate?
-    /// Whether others are refused.
+    /// Whether clients without TLS are refused.
     public var requiresTLS = false
-    /// For connections to databases, those through tunnels excepted; nil: without TLS.
+    /// TLS for direct (not tunnelled) database connections; nil for plain text.
     public var databaseTLS: DatabaseTLS?
     /// TLS inside tunnels, for databases that are not on the host where the tunnel ends.
     public var tunnelledDatabaseTLS: DatabaseTLS?

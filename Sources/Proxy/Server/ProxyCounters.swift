@@ -2,9 +2,9 @@ import Probes
 
 /// What a proxy has counted since it started. Each event loop counts for itself; ``MySQLProxy/counters()`` adds them up.
 public struct ProxyCounters: Sendable, Hashable {
-    /// Clients that came, those that were refused because all places were taken not included.
+    /// Accepted client connections, excluding those rejected at the connection limit.
     public var connections: UInt64 = 0
-    /// Refused for their name, address or password.
+    /// Logins refused because of the user name, address or password.
     public var loginsRefused: UInt64 = 0
     /// Commands sent to the leader's database and to a replica's.
     public var commandsAtLeader: UInt64 = 0
@@ -14,13 +14,13 @@ public struct ProxyCounters: Sendable, Hashable {
     public var readWaitsTimedOut: UInt64 = 0
     /// Requests for the leader's position.
     public var positionRequests: UInt64 = 0
-    /// Sessions that lost the leader's database: went on at the next one, and ended with it.
+    /// Sessions that lost the leader's database: those that moved to the next leader, and those that were closed.
     public var sessionsMoved: UInt64 = 0
     public var sessionsLost: UInt64 = 0
-    /// Connections to databases: made, and taken from the pool.
+    /// Database connections that were newly opened, and those taken from the pool.
     public var backendsOpened: UInt64 = 0
     public var backendsReused: UInt64 = 0
-    /// Kept in the pool at this moment.
+    /// The current number of idle connections in the pool.
     public var backendsPooled = 0
 
     public init() {}

@@ -4,24 +4,24 @@ import NIOConcurrencyHelpers
 import NIOCore
 import Synchronization
 
-/// What the sessions of all loops share.
+/// The thread-safe state that the proxy's sessions share across all event loops.
 package final class ProxyShared: Sendable {
     private struct State {
         var sessions: [UInt32: ProxySession] = [:]
         var lastID: UInt32 = 0
-        // Until a server has said its own; clients take features from it.
+        // The version announced until a database reports its own. Clients derive feature support from it.
         var serverVersion = "5.5.5-10.11.0-MariaDB"
     }
 
     private let state = NIOLockedValueBox(State())
     private let connectionsMax: Int
     private let base: UInt32
-    /// Gets wrong logins, for the history.
+    /// Records a failed login in the event history.
     private let journal: @Sendable (String) -> Void
     let finder: (any SessionFinder)?
     let writes = SharedWrites()
 
-    /// - Parameter number: the member's.
+    /// - Parameter number: The member's number, which becomes part of each connection id.
     package init(
         number: UInt16, connectionsMax: Int, journal: @escaping @Sendable (String) -> Void = { _ in },
         finder: (any SessionFinder)? = nil
@@ -34,21 +34,21 @@ package final class ProxyShared: Sendable {
 
     private let tlsLimiter = NIOLockedValueBox(LogLimiter())
 
-    /// A line in ten seconds at most.
+    /// Logs a TLS failure, at most once in ten seconds.
     func warnOfTLS(_ logger: Logger, _ message: String) {
         _ = tlsLimiter.withLockedValue { $0.warn(logger, message) }
     }
 
     private let headerLimiter = NIOLockedValueBox(LogLimiter())
 
-    /// A line in ten seconds at most.
+    /// Logs a rejected PROXY header, at most once in ten seconds.
     func warnOfHeader(_ logger: Logger, _ message: String) {
         _ = headerLimiter.withLockedValue { $0.warn(logger, message) }
     }
 
     private let wrongLogins = NIOLockedValueBox(WrongLogins())
 
-    /// - Returns: how long to wait with the answer.
+    /// Records a failed login, and returns how long to delay its error response.
     func wrongLogin(from address: String, _ logger: Logger, _ message: String) -> TimeAmount {
         let (delay, line) = wrongLogins.withLockedValue { $0.count(from: address, logger, message, now: .now()) }
         if let line { journal(line) }
@@ -61,7 +61,7 @@ package final class ProxyShared: Sendable {
         lease.store(deadline.uptimeNanoseconds, ordering: .releasing)
     }
 
-    /// Whether the leader is known to be the only one at this moment.
+    /// Whether the leader lease is valid, so that no other leader can exist.
     var trustsLeader: Bool { NIODeadline.now().uptimeNanoseconds < lease.load(ordering: .acquiring) }
 
     private let siteLease = Atomic<UInt64>(UInt64.max)
@@ -76,7 +76,7 @@ package final class ProxyShared: Sendable {
         return expiry == .max || NIODeadline.now().uptimeNanoseconds < expiry
     }
 
-    /// A new session's place; nil when all are taken.
+    /// Registers a new session under an unused connection id; nil at the connection limit.
     func admit(_ make: (UInt32) -> ProxySession) -> ProxySession? {
         state.withLockedValue { state in
             guard state.sessions.count < connectionsMax else { return nil }

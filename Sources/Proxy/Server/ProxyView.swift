@@ -3,7 +3,7 @@ import ClusterCore
 /// Where a database can be reached from this proxy.
 public enum BackendAddress: Sendable, Hashable, CustomStringConvertible {
     case tcp(host: String, port: Int)
-    /// Beside the proxy: by its socket for accounts to which that makes no difference, by TCP for others.
+    /// A database on the proxy's host. Reached by Unix socket if that matches the same account, otherwise by TCP.
     case local(socket: String, host: String, port: Int)
     /// Through the agent of the member with this number, over the cluster's own links.
     case member(UInt16)
@@ -16,17 +16,18 @@ public enum BackendAddress: Sendable, Hashable, CustomStringConvertible {
     }
 }
 
-/// What a proxy knows of the cluster at one moment. Whoever follows the cluster (the agent, or the standalone proxy's poller) makes
-/// a new one at every change and hands it to ``MySQLProxy/update(_:)``.
+/// The proxy's snapshot of the cluster. The agent, or the standalone proxy's poller, passes a new one to
+/// ``MySQLProxy/update(_:)`` on every change.
 public struct ProxyView: Sendable, Equatable {
     public struct Leader: Sendable, Equatable {
         public var address: BackendAddress
-        /// Grows with every change of the writable database, a restart of the same one included: sessions of an older epoch move.
+        /// Increases whenever the writable database changes or restarts. Sessions connected in an older epoch
+        /// reconnect.
         public var epoch: UInt64
-        /// The member that led before does not answer, so sessions do not wait for its database to finish.
+        /// The previous leader is unresponsive, so sessions do not wait for its database to finish their statements.
         public var followsSilence: Bool
 
-        /// Members say something several times in this time.
+        /// A member counts as unresponsive after this long, which spans several heartbeats.
         public static let silence = Duration.seconds(1)
 
         public init(address: BackendAddress, epoch: UInt64, followsSilence: Bool = false) {
@@ -38,7 +39,7 @@ public struct ProxyView: Sendable, Equatable {
 
     public struct Replica: Sendable, Hashable, CustomStringConvertible {
         public var address: BackendAddress
-        /// How many sessions read there for each of another one's: 1 and more.
+        /// The replica's relative share of sessions; at least 1.
         public var weight: Int
 
         public init(address: BackendAddress, weight: Int = 1) {
@@ -51,16 +52,17 @@ public struct ProxyView: Sendable, Equatable {
 
     /// The database that takes writes; nil when none does.
     public var leader: Leader?
-    /// Those for reads, healthy and not too far behind, each session at one of them; none when there is none, or when the leader
-    /// is the local one.
+    /// The healthy replicas with acceptable lag. Each session reads from one. Empty if there are none, or if the local
+    /// database is the leader.
     public var replicas: [Replica]
     /// Why there is no leader, for error messages.
     public var reason: String
     /// On a bridge: whether the primary site uses TLS for its Galera nodes, so that connections through tunnels do too.
     public var encryptsTunnels = false
-    /// On a bridge: the GTID domains that this site receives. A Galera node also has one of its own, which never arrives.
+    /// On a bridge: the GTID domains that this site receives. Each Galera node also has a local domain, which is not
+    /// replicated.
     public var bridgedDomains: Set<UInt32>?
-    /// The id of the drain that precedes a planned move.
+    /// The id of the session drain that precedes a switchover; nil if none is in progress.
     public private(set) var drain: UInt32?
 
     public init(

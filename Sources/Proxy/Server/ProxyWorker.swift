@@ -1,7 +1,7 @@
 import Logging
 import NIOCore
 
-/// What the sessions of one event loop share. Confined to its loop, but for what is in ``ProxyShared``.
+/// The state that the sessions of one event loop share. Confined to that loop, except for ``ProxyShared``.
 package final class ProxyWorker: @unchecked Sendable {  // all state is confined to the loop
     let eventLoop: any EventLoop
     let configuration: ProxyConfiguration
@@ -55,14 +55,14 @@ package final class ProxyWorker: @unchecked Sendable {  // all state is confined
         return !sessions.contains { $0.machine.needsOldLeader || $0.machine.leader?.step != nil }
     }
 
-    /// The same at every run, for simulations.
+    /// The sessions sorted by connection id, so that simulations are deterministic.
     private var inOrder: [ProxySession] { sessions.sorted { $0.key < $1.key }.map(\.value) }
 
     private func isCurrent(_ backend: BackendConnection) -> Bool {
         backend.isReplica ? view.isReplica(backend.address) : backend.epoch == view.leader?.epoch
     }
 
-    /// What a session in order leaves: kept for the next one, or closed.
+    /// Returns the connection of a cleanly closed session to the pool, or closes it.
     func release(_ backend: BackendConnection) {
         if !(isCurrent(backend) && pool.offer(backend)) { backend.close() }
     }
@@ -94,7 +94,7 @@ package final class ProxyWorker: @unchecked Sendable {  // all state is confined
         for session in inOrder { session.close() }
     }
 
-    /// The replica for one more session.
+    /// Chooses a replica for a session by weighted round robin.
     func nextReplica(where isWanted: (BackendAddress) -> Bool) -> BackendAddress? {
         rotation.next(of: view.replicas.filter { isWanted($0.address) })
     }

@@ -1,5 +1,4 @@
-/// Chooses replicas for sessions in turn, each as often as its weight says: smooth weighted round robin, as nginx has it. Of
-/// weights 3 and 1 the turns are A A B A, not A A A B.
+/// Assigns replicas to sessions by nginx's smooth weighted round robin. Weights 3 and 1 give A A B A, not A A A B.
 struct ReplicaRotation {
     private var credits: [BackendAddress: Int] = [:]
 

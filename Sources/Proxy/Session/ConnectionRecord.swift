@@ -9,47 +9,47 @@ enum Place: Equatable, Sendable {
     case replica
 }
 
-/// What one database connection holds of a client's session.
+/// The part of a client's session state that one database connection holds.
 ///
-/// Another connection can get the settings. Everything else is lost with this one.
+/// Settings can be replayed on another connection. Everything else is lost with this one.
 struct ConnectionRecord {
-    /// Unique in the session.
+    /// Identifies the connection among all that the session has opened.
     let number: UInt64
     /// The leader's epoch; 0 for a replica.
     let epoch: UInt64
     var isReady = false
     var capabilities: Capabilities = []
     var settings: ConnectionSettings
-    /// The proxy's own statement under way.
+    /// The proxy's internal statement that is in flight on this connection.
     var step: SessionStep?
-    /// The client itself answered the server's login questions. The proxy can't repeat that.
+    /// The client itself answered the server's authentication challenge, so the proxy cannot repeat the login.
     var hasAsked = false
-    /// User variables, temporary tables, locks and the like.
+    /// Session state that exists only on this connection: user variables, temporary tables, locks and the like.
     var holds: StatementEffects = []
     var isInTransaction = false
     var untold = UntoldChanges()
-    /// It has changed something, and the server has not reported a GTID for that yet.
+    /// The connection has written something for which the server has not reported a GTID yet.
     var hasUnloggedWrite = false
-    /// By the flags of its last answer.
+    /// The quoting rules, according to the status flags of the connection's last response.
     var dialect: SQLDialect = []
-    /// The client's prepared statements, by the client's numbers.
+    /// The statements prepared on this connection, keyed by the client's statement ids.
     var statements: [UInt32: PreparedCopy] = [:]
 
-    // MARK: Of a replica
+    // MARK: Replica connections only
 
-    /// After COM_RESET_CONNECTION: what the connection still has of the session before. Pools reset at each checkout and then make the same
-    /// settings again, so most connections can stay as they are.
+    /// The settings that the connection still has from before the client's COM_RESET_CONNECTION. Client pools reset at
+    /// each checkout and then repeat the same settings, so most connections need no real reset.
     var before: SessionSettings?
-    /// Only a reset can bring it to the session's settings.
+    /// The connection needs COM_RESET_CONNECTION before it can take the session's settings.
     var needsReset = false
 
-    /// It ran the last statement, which SHOW WARNINGS is about.
+    /// This connection ran the last statement, so SHOW WARNINGS must go here.
     var hasWarnings = false
-    /// It ran the statement that FOUND_ROWS() is about.
+    /// This connection ran the statement that FOUND_ROWS() refers to.
     var hasFoundRows = false
-    /// It certainly has these transactions.
+    /// The GTID position that the replica is known to have applied.
     var applied = GTIDPosition()
-    /// The cluster no longer offers it for reads.
+    /// The replica is no longer among those that the cluster offers for reads.
     var isOutdated = false
 
     init(number: UInt64, epoch: UInt64, schema: String?) {
@@ -58,12 +58,13 @@ struct ConnectionRecord {
         settings = ConnectionSettings(schema: schema)
     }
 
-    /// Makes the server tell the session's changes.
+    /// The statement that enables session state tracking on the server; nil if the proxy has enabled it.
     private func track(_ wanted: SessionSettings, at place: Place) -> SessionStep? {
         switch settings.tracking {
         case .nobody:
-            // A leader that has just handed over fails here, also for accounts that may write to a read-only server.
-            // The variable is a number or a word, by release. Comparing one with the other would leave the client a warning.
+            // Fail if the server is read-only, as after a switchover, even for accounts that may bypass read_only. The
+            // variable is a number or a word, depending on the release; a mixed comparison would leave the client a
+            // warning.
             let isOn =
                 place == .replica || settings.isAtLeader ? "1" : "IF(CONCAT(@@global.read_only) IN ('0','OFF'),1,2)"
             let mode =
@@ -81,7 +82,7 @@ struct ConnectionRecord {
         }
     }
 
-    /// Asks the leader's server for what it did not tell. Nil when everything is known.
+    /// The statement that fetches unreported session state from the leader. Nil when all state is known.
     func question(_ wanted: SessionSettings) -> SessionStep? {
         guard untold != UntoldChanges() else { return nil }
         if let step = track(wanted, at: .leader) { return step }
@@ -89,7 +90,7 @@ struct ConnectionRecord {
             ? SessionStep(untold.statement, .readVariables) : SessionStep(UntoldChanges.tablesQuestion, .readTables)
     }
 
-    /// The next step towards the session's settings. Nil when the connection has them all.
+    /// The next statement that replays the session's settings on this connection. Nil when it has them all.
     mutating func missing(_ wanted: SessionSettings, at place: Place, writes: Bool) -> SessionStep? {
         if let before {
             self.before = nil
@@ -103,11 +104,11 @@ struct ConnectionRecord {
         if needsReset { return SessionStep(Command.resetConnection, ByteBuffer(), .reset, .onePacket) }
         if let step = track(wanted, at: place) { return step }
         if settings.isReadOnly, writes {
-            // The client's own value, if any, is set again afterwards.
+            // Resetting the version replays the client's own tx_read_only, if any.
             return SessionStep("SET SESSION tx_read_only=DEFAULT", then { ($0.isReadOnly, $0.version) = (false, 0) })
         }
         if let names = wanted.names, settings.namesVersion < names.version {
-            // This can set other variables, too. So all variables and a replica's modes are set again.
+            // SET NAMES can assign other variables too, so all variables and a replica's modes are replayed after it.
             return SessionStep(
                 names.value,
                 then {
@@ -131,7 +132,7 @@ struct ConnectionRecord {
         return nil
     }
 
-    /// The connection is as after its login.
+    /// Records a COM_RESET_CONNECTION, which returns the connection to its state after the login.
     mutating func reset() {
         var fresh = ConnectionRecord(number: number, epoch: epoch, schema: settings.schema)
         (fresh.isReady, fresh.capabilities, fresh.hasAsked) = (isReady, capabilities, hasAsked)
@@ -140,12 +141,12 @@ struct ConnectionRecord {
         self = fresh
     }
 
-    /// Notes that the client has reset its session, and the server not yet.
+    /// Records that the client has reset its session, while this connection has not been reset yet.
     mutating func willReset(from session: SessionSettings) {
-        // Nothing has run there since the last reset.
+        // Nothing has run on this connection since the client's last reset.
         if before != nil { return }
         let hasAll = settings.version == session.version && settings.tracking == .proxy && !needsReset
-        // Without names the version of the last ones does not matter.
+        // If the session has no SET NAMES, the connection must never have had one.
         let hasNames = session.names.map { settings.namesVersion >= $0.version } ?? (settings.namesVersion == 0)
         if hasAll, hasNames, statements.isEmpty { before = session } else { needsReset = true }
         statements = [:]
@@ -168,14 +169,14 @@ struct ConnectionSettings: Equatable {
     }
 
     var tracking = Tracking.nobody
-    /// The server said after the login that it takes writes. If it hands over later, it ends the connection.
+    /// The server was writable after the login. If it is demoted later, it closes the connection.
     var isAtLeader = false
     var schema: String?
     var namesVersion: UInt64 = 0
     var version: UInt64 = 0
     var multiStatements: Bool?
     var ignoresSpace = false
-    /// The leader must not write for a repeated command (``ClientCommand/isRepeated``).
+    /// The proxy has set `tx_read_only`, so that a retried command cannot write (``ClientCommand/isRepeated``).
     var isReadOnly = false
     /// The ``version`` at which the proxy set `wsrep_sync_wait`. The client may have changed it since.
     var syncWaitVersion: UInt64?
@@ -187,20 +188,20 @@ struct SessionStep: Equatable {
         /// The connection has these settings afterwards.
         case settings(ConnectionSettings)
         case reset
-        /// Asks what the client wants the server to report.
+        /// Reads the `session_track_…` settings that the client chose.
         case readTracking
-        /// Lets the server report what it has not yet.
+        /// Makes the server report session variables whose changes it has not reported.
         case readVariables
-        /// Asks for ``SessionMachine/defaultIsolation``.
+        /// Reads the server's default isolation level into ``SessionMachine/defaultIsolation``.
         case readIsolation
         /// Asks whether the session has made temporary tables.
         case readTables
         case prepare(UInt32)
         /// Asks the leader for the session's last GTID.
         case readPosition
-        /// Answered through ``SessionMachine/leaderReported(_:)``.
+        /// Reads the leader's GTID position. The result goes to ``SessionMachine/leaderReported(_:)``.
         case readLeaderPosition
-        /// Waits for the session's own position, or for that of other sessions.
+        /// Waits until the replica has applied the session's own writes, or those of other sessions.
         case awaitPosition(GTIDPosition, isOwn: Bool)
     }
 

@@ -1,20 +1,21 @@
 import MariaDBWire
 import NIOCore
 
-/// Follows a stream of packets that is passed on in pieces to its end, and gives the packets other numbers where they need them.
+/// Finds the end of a packet stream that is forwarded in chunks, and rewrites its sequence numbers if needed.
 struct FrameCounter {
     enum End {
-        /// A command ends with its first packet below the maximum.
+        /// A command ends with its first packet that is shorter than 16 MB.
         case shortPacket
         /// A file of LOAD DATA LOCAL ends with an empty packet.
         case emptyPacket
-        /// Somebody else knows.
+        /// The caller detects the end of the stream.
         case none
     }
 
     private let end: End
-    /// The number that the next packet gets; nil: each keeps its own. A client that compresses need not number its packets (libmariadb gives
-    /// all of a command 0), a database that is spoken to without compression looks at every number.
+    /// The next packet's sequence number; nil keeps the original ones. A client that compresses need not number its
+    /// packets (libmariadb sends 0 throughout a command), but the database checks every number on its uncompressed
+    /// connection.
     private var number: UInt8?
     private var left = 0
     private var isLast = false
@@ -25,7 +26,7 @@ struct FrameCounter {
         self.number = number
     }
 
-    /// Takes what belongs to it off the front of `input`; the rest (a part of a header perhaps) stays.
+    /// Consumes and returns the bytes of `input` that belong to the stream. An incomplete header stays in `input`.
     mutating func take(from input: inout ByteBuffer) -> ByteBuffer? {
         let numbered = number
         var headers: [Int] = []
@@ -42,8 +43,8 @@ struct FrameCounter {
         return part
     }
 
-    /// - Parameter onHeader: told where each packet's header begins.
-    /// - Returns: how many of the bytes belong to it; the rest (a part of a header perhaps) must be given again.
+    /// - Parameter onHeader: Called with the offset of each packet header.
+    /// - Returns: How many bytes belong to the stream. The rest, such as an incomplete header, must be passed again.
     mutating func take(_ bytes: UnsafeRawBufferPointer, onHeader: (Int) -> Void = { _ in }) -> Int {
         var position = 0
         while !isEnded {

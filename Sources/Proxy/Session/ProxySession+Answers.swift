@@ -2,7 +2,7 @@ import Logging
 import MariaDBWire
 import NIOCore
 
-/// Passes commands to the databases, and answers to the client.
+/// Forwards commands to the databases, and their responses to the client.
 extension ProxySession: BackendOwner {
     func send(_ packet: ByteBuffer, to place: Place) {
         guard let backend = connection(place) else { return close() }
@@ -21,7 +21,7 @@ extension ProxySession: BackendOwner {
         if streaming == nil { backend.flushSoon(in: worker.flushes) } else { stream() }
     }
 
-    /// Passes on the rest of a large command or of a local file.
+    /// Forwards the rest of a large command, or of a LOAD DATA LOCAL file, to the database.
     func stream() {
         guard var counter = streaming, let backend = answering else { return }
         backend.isStreaming = true
@@ -46,7 +46,7 @@ extension ProxySession: BackendOwner {
 
     func backend(_ backend: BackendConnection, received bytes: inout ByteBuffer) {
         guard backend === answering, machine.current != nil else { return receivedUnasked(backend, &bytes) }
-        // So many bytes are read, and can be passed on.
+        // The number of response bytes that are parsed and ready to forward.
         var count = 0
         while true {
             let (end, event) = bytes.withUnsafeReadableBytes { reader.scan($0, from: count) }
@@ -119,7 +119,7 @@ extension ProxySession: BackendOwner {
         if let numbered = renumbering?.take(from: &part) { write(numbered) }
     }
 
-    /// Reads an OK or EOF packet, and returns it without the changes that only the proxy asked for.
+    /// Reads an OK or EOF packet, and strips the session state changes that only the proxy subscribed to.
     private func takeStatusPacket(_ bytes: inout ByteBuffer, _ count: Int, _ status: StatusPacket, checksBinlog: Bool)
         -> ByteBuffer?
     {
@@ -134,8 +134,8 @@ extension ProxySession: BackendOwner {
         }
     }
 
-    /// Passes on the end of an answer once the leader's server has shown that its binary log is on. Otherwise the client loses
-    /// its connection, as with any write whose outcome is unknown.
+    /// Forwards a response's last packet once the leader has proved that its binary log is on. Otherwise the client
+    /// loses its connection, as with any write whose outcome is unknown.
     private func confirm(_ packet: ByteBuffer, after check: String, at backend: BackendConnection) {
         answering = nil
         var command = ByteBuffer(bytes: [Command.query])
@@ -153,12 +153,12 @@ extension ProxySession: BackendOwner {
         }
     }
 
-    /// Adds the column definitions that the database left out.
+    /// Inserts the column definitions that the database omitted because of metadata caching.
     private func addDefinitions(_ bytes: inout ByteBuffer, _ count: Int) {
         guard let definitions = machine.missingDefinitions,
             var packet = bytes.readSlice(length: PacketFraming.headerBytes + count)
         else { return close() }
-        // The last byte says that they follow.
+        // Set the column count packet's "metadata follows" byte.
         packet.setInteger(UInt8(1), at: packet.writerIndex - 1)
         renumbering = FrameCounter(until: .none, numbersFrom: packet.getInteger(at: packet.readerIndex + 3) ?? 1)
         passOn(packet)
@@ -179,14 +179,14 @@ extension ProxySession: BackendOwner {
         complete(failed: failed)
     }
 
-    /// The client has the whole answer.
+    /// Finishes the current command after its whole response was forwarded to the client.
     private func complete(failed: Bool = false) {
         guard let backend = answering, machine.current != nil else { return }
         let hasAnswer = machine.current?.shape != nil
         if streaming == nil {
             answering = nil
         } else if hasAnswer {
-            // The database no longer waits for the rest of the command or file, and would take it for the next commands.
+            // The database responded early, so it would parse the rest of the command or file as new commands.
             flush()
             return close()
         }
@@ -199,7 +199,7 @@ extension ProxySession: BackendOwner {
         closeUnrecorded()
         flushSoon()
         backend.isStreaming = false
-        // It may have been stopped for a client that has caught up since.
+        // Reading may have been paused for a slow client that has since caught up.
         backend.setReading(true)
         if !isReadingClient { holdClient() }
         pump()

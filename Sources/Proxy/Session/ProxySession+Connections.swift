@@ -3,7 +3,7 @@ import Logging
 import MariaDBWire
 import NIOCore
 
-/// The session's database connections. The machine's records say which ones there are.
+/// Opens and closes the session's database connections, following the records in its ``SessionMachine``.
 extension ProxySession {
     func connection(_ place: Place) -> BackendConnection? { place == .leader ? leader : replica }
 
@@ -57,15 +57,16 @@ extension ProxySession {
         }.whenComplete { [eventLoop] result in
             switch result {
             case .success(let channel): if backend.isEnded { channel.close(promise: nil) }
-            // Not at once, because the session does not have the connection yet.
+            // Report the failure on the next tick, because the session has not stored the connection yet.
             case .failure(let error): eventLoop.execute { backend.cannotConnect(error) }
             }
         }
         return backend
     }
 
-    /// By a socket, the database sees `localhost` and the agent's user. So this is only for clients that the proxy has checked itself,
-    /// and whose account is also that of `localhost`.
+    /// Chooses between Unix socket and TCP for a local database. Over the socket, the database sees `localhost` and the
+    /// agent's OS user. So it is only for clients that the proxy has authenticated, and whose account also matches
+    /// `localhost`.
     private func way(to address: BackendAddress, isEncrypted: Bool) -> BackendAddress {
         guard case .local(_, let host, let port) = address,
             isEncrypted || headerForDatabases != nil || secret == .relayed || !mayLogIn(from: DatabaseSees.socket)
@@ -81,7 +82,7 @@ extension ProxySession {
         }
     }
 
-    /// Logs in on a connection that another client has left.
+    /// Logs in on a suitable pooled connection; nil if there is none.
     private func reuse(
         _ address: BackendAddress, _ way: BackendAddress, isReplica: Bool, epoch: UInt64, _ hello: HandshakeResponse
     ) -> BackendConnection? {
@@ -98,7 +99,7 @@ extension ProxySession {
         return found
     }
 
-    // MARK: What they tell
+    // MARK: Events from database connections
 
     func backendLoggedIn(_ backend: BackendConnection) {
         if let killing, killing.connection === backend { return execute(killing) }
@@ -137,7 +138,7 @@ extension ProxySession {
             lostReplicas = lostReplicas.filter { $0.value > eventLoop.now }
             lostReplicas[backend.address] = eventLoop.now + .seconds(1)
         }
-        // The rest of a large command can't go anywhere else.
+        // A partly streamed command cannot be retried on another connection.
         let isCut = backend === answering && streaming != nil
         if backend === answering { answering = nil }
         if place == .leader { leader = nil } else { replica = nil }
@@ -147,7 +148,7 @@ extension ProxySession {
         if machine.phase == .closed { worker.counters.sessionsLost += 1 } else { worker.counters.sessionsMoved += 1 }
     }
 
-    /// The database says why it ends the connection.
+    /// Handles an unsolicited packet: the error with which the database closes the connection.
     func receivedUnasked(_ backend: BackendConnection, _ bytes: inout ByteBuffer) {
         var decoder = PacketDecoder(payloadBytesMax: 1 << 16)
         do throws(WireError) {
@@ -156,7 +157,8 @@ extension ProxySession {
             logger.info("a database ends a session", metadata: ["at": "\(backend.address)", "error": "\(error)"])
             let epoch = backend.epoch
             guard backend === leader, error.code == Self.connectionWasKilled else { return }
-            // Somebody killed it, or another server becomes the leader, which the proxy hears soon.
+            // The cause is a KILL or a leader change. Close the session unless the leader changes within the grace
+            // period.
             eventLoop.scheduleTask(in: Self.grace) { [weak self] in
                 guard let self, leader == nil || leader === backend, view.leader?.epoch == epoch else { return }
                 close()
@@ -169,7 +171,7 @@ extension ProxySession {
     }
 
     private static let connectionWasKilled: UInt16 = 1927
-    /// How long a former leader may take to finish.
+    /// How long a former leader, or a killed connection, may take to finish.
     static let grace = TimeAmount.seconds(2)
 
     func viewChanged() {

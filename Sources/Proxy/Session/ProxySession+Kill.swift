@@ -2,9 +2,10 @@ import MariaDBWire
 import NIOCore
 import Statements
 
-/// KILL by the number of a proxy's greeting, or by that of the leader's database, wherever the session's statement runs.
+/// Routes a KILL to the server that runs the victim's statement. The id may be a proxy's connection id or the leader's
+/// thread id.
 extension ProxySession {
-    /// Where a session can be killed.
+    /// The database thread that a KILL must address.
     struct Target: Sendable {
         var threadID: UInt32
         var address: BackendAddress
@@ -13,11 +14,11 @@ extension ProxySession {
     }
 
     struct Kill {
-        /// To the victim's own server: elsewhere the number is another client's. It is used for this only, since the killer's
-        /// session may be in a transaction, or at other servers.
+        /// A connection to the victim's server, since thread ids are per server. It is dedicated to the KILL, because
+        /// the killer's session may be in a transaction, or on other servers.
         var connection: BackendConnection
         var payload: ByteBuffer
-        /// For KILL CONNECTION: the session that ends when the server has taken it.
+        /// For KILL CONNECTION: the session to close once the server has accepted the statement.
         var victim: ProxySession?
     }
 
@@ -28,7 +29,7 @@ extension ProxySession {
             guard machine.phase == .ready, machine.current != nil else { return }
             if case .success(let found?) = result {
                 if !found.target.isReplica, found.target.threadID == id {
-                    // The leader understands the statement as it is.
+                    // The id is the leader's own thread id, so the KILL needs no rewriting.
                     if !query, found.session !== self { found.session.eventLoop.execute { found.session.expectKill() } }
                     return tell { $0.passKill() }
                 }
@@ -38,7 +39,7 @@ extension ProxySession {
         }
     }
 
-    /// Other members' proxies may have the session.
+    /// Looks for the KILL's victim on the other members' proxies.
     private func findElsewhere(_ question: SessionQuestion) {
         let proxy = ProxyConnectionID.proxy(of: question.connection)
         let promise = eventLoop.makePromise(of: (SessionLocation, BackendAddress?)?.self)
@@ -46,7 +47,7 @@ extension ProxySession {
         promise.futureResult.whenComplete { [self] result in
             guard machine.phase == .ready, machine.current != nil else { return }
             if case .success(let found?) = result, let target = target(found.0, found.1) { return kill(at: target) }
-            // A database's own number can also be that of a connection without a proxy.
+            // A database thread id may also belong to a direct connection that bypasses the proxies.
             if proxy == nil { return tell { $0.passKill() } }
             finishKill(1094, "Unknown thread id: \(question.connection)")
         }
@@ -84,7 +85,7 @@ extension ProxySession {
             let connection = open(target.address, isReplica: target.isReplica, epoch: target.epoch)
             return connection?.isEnded == false ? connection : nil
         }
-        // Only the client itself could log in again.
+        // With relayed authentication the proxy cannot open another connection.
         guard let leader, leader.isReady, !leader.isRunning, leader.address == target.address else { return nil }
         return leader
     }
@@ -100,7 +101,7 @@ extension ProxySession {
         }
     }
 
-    /// It is not repeated: after a restart of the server the number may be another client's.
+    /// Reports a lost KILL connection. There is no retry: after a server restart the thread id may be another client's.
     func killFailed(_ reason: BackendEnd) {
         killing = nil
         if case .said(let error, _) = reason { return carryOut(machine.finish(.error(error))) }
@@ -111,14 +112,15 @@ extension ProxySession {
         carryOut(machine.finish(.error(code, "HY000", message)))
     }
 
-    /// If its connection ends now, it was killed, and the client's ends with it.
+    /// For a grace period, treats the loss of a database connection as a KILL, which closes the client's connection
+    /// too.
     func expectKill() {
         isKilled = true
         eventLoop.scheduleTask(in: Self.grace) { [weak self] in self?.isKilled = false }
     }
 
-    /// A server has taken the KILL: the client's connection ends, whatever becomes of the server's. One under way is given
-    /// the time to bring the server's own words.
+    /// Closes the client's connection after a server has accepted a KILL for it. A command in flight gets a grace
+    /// period to deliver the server's error.
     func killed() {
         guard answering != nil else { return close() }
         isKilled = true

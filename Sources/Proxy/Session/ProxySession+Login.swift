@@ -7,7 +7,7 @@ import TLS
 
 /// The client's login: greeted by the proxy, checked against the accounts of the cluster, then repeated at a database.
 extension ProxySession {
-    /// A client that says nothing keeps its place for `loginTimeout` only.
+    /// Closes the connection unless the client logs in within `loginTimeout`.
     func limitLogin() {
         loginDeadline?.cancel()
         loginDeadline = eventLoop.scheduleTask(in: worker.configuration.loginTimeout) { [weak self] in
@@ -28,7 +28,7 @@ extension ProxySession {
         sequence = 1
     }
 
-    /// What MariaDB 10.11 offers, without what the proxy carries only with a certificate (TLS).
+    /// The capabilities of MariaDB 10.11, except TLS, which is added if the proxy has a certificate.
     static let capabilities = Capabilities(rawValue: 0x81FF_F7FE)
         .union([.progress, .bulkExecute, .extendedMetadata, .cachedMetadata])
         .subtracting(.tls)
@@ -64,7 +64,7 @@ extension ProxySession {
         }
     }
 
-    /// Takes in what the client says of itself.
+    /// Stores the client's handshake response and derives the session's initial settings from it.
     func take(_ response: HandshakeResponse) {
         hello = response
         machine.tracking.isEnabled = response.capabilities.contains(.sessionTracking)
@@ -80,7 +80,7 @@ extension ProxySession {
         answer(request, sequence: sequence)
     }
 
-    /// Looks the account up and decides; a refusal is checked once against what the database says now.
+    /// Authenticates the client against the cached accounts. A refusal is checked once more against freshly read ones.
     func check(reply: [UInt8], fresh: Bool = false) {
         guard let hello else { return close() }
         machine.phase = .checking
@@ -102,7 +102,7 @@ extension ProxySession {
         }
     }
 
-    /// - Parameter isFresh: a refusal by accounts that are not is looked at once more.
+    /// - Parameter isFresh: Whether the accounts were just reloaded. If not, a refusal reloads them and retries.
     private func decide(_ found: [ProxyAccount], isFresh: Bool, reply: [UInt8]) {
         let user = hello?.user ?? ""
         let decision = LoginDecision.make(
@@ -132,7 +132,8 @@ extension ProxySession {
         }
     }
 
-    /// Why the account may not be used over this connection, as its `REQUIRE` has it. The database sees the proxy's connection only.
+    /// Why the client's connection violates the account's `REQUIRE` clause; nil if it does not. The database cannot
+    /// check this, as it only sees the proxy's connection.
     private func transportObstacle(_ account: ProxyAccount) -> String? {
         switch account.transport {
         case .any: nil
@@ -141,7 +142,7 @@ extension ProxySession {
         }
     }
 
-    /// A wrong password is logged, and its answer comes late when the address has sent many.
+    /// Logs a wrong password, and delays the error response if the address has sent many.
     private func refuseGuess(_ message: String) {
         let delay = worker.shared.wrongLogin(from: clientAddress, logger, message)
         guard delay > .zero else { return refuse(1045, "28000", message) }
@@ -156,14 +157,15 @@ extension ProxySession {
             of: accounts, user: hello?.user ?? "", address: address, resolvesLoopback: worker.resolvesLoopback)
     }
 
-    /// A database that is not told the client's address sees the proxy's. It must find the same account for it as for the client's: with another it would give rights
-    /// that are meant for another host.
+    /// Without a PROXY header, the database sees the proxy's address. That must match the same account as the client's
+    /// address, or the client would get privileges meant for another host.
     func mayLogIn(from address: String) -> Bool { account(from: address)?.host == accountHost }
 
-    /// Whether the database accepts this login only over TLS, however safe the way to it is.
+    /// Whether the database accepts this login only over TLS, even through a tunnel or on the same host.
     var accountNeedsTLS: Bool {
         guard let account = account(from: clientAddress) else { return false }
-        // Such a client sends its password as it is over TLS, and encrypted by RSA otherwise. The database expects the same.
+        // A caching_sha2_password client sends its password in clear over TLS, and RSA-encrypted otherwise. The
+        // database connection must match.
         let sendsPassword =
             isEncrypted && secret == .relayed && account.methods.contains(.other(plugin: Self.cachingSHA2))
         return account.transport == .encrypted || sendsPassword
@@ -178,7 +180,8 @@ extension ProxySession {
 
     var clientAddress: String { ends?.source.description ?? "localhost" }
 
-    /// Methods whose exchange can be passed on. `unix_socket` never: a database would see the agent.
+    /// The authentication plugins whose exchange can be relayed. Never `unix_socket`: the database would see the
+    /// agent's OS user.
     private static let relayed: Set<String> = ["ed25519", "parsec", cachingSHA2]
     private static let cachingSHA2 = "caching_sha2_password"
 
@@ -200,7 +203,8 @@ extension ProxySession {
             try DirectSocket.addNearestToSocket(TLSHandler(accepting: tls.context), to: context.pipeline.syncOperations)
         } catch { return close() }
         certificateFingerprint = tls.fingerprint
-        // What came along unencrypted is for the TLS handshake: nothing of it may count as said inside.
+        // Bytes that followed the SSL request belong to the TLS handshake. They must never be treated as decrypted
+        // input.
         let rest = input
         input = ByteBuffer()
         decoder = PacketDecoder(payloadBytesMax: Self.loginBytesMax)
@@ -215,7 +219,7 @@ extension ProxySession {
     /// Logs the client in to a database.
     private func connectAtLogin(_ secret: BackendSecret) {
         self.secret = secret
-        // From here on the wait for a leader is bounded by its own time.
+        // The wait for a leader has its own timeout.
         loginDeadline?.cancel()
         machine.phase = .connecting
         advance()
@@ -246,7 +250,7 @@ extension ProxySession {
 
     // MARK: Compression
 
-    /// What follows the OK of a login comes and goes in compressed frames.
+    /// Switches to the compressed protocol, which starts after the login's OK packet.
     private func compress() {
         guard let context else { return close() }
         let handler = CompressionHandler(tools: worker.compressionTools, rest: input)
@@ -255,7 +259,7 @@ extension ProxySession {
         do { try context.pipeline.syncOperations.addHandler(handler, position: .before(self)) } catch { close() }
     }
 
-    // MARK: Another user
+    // MARK: COM_CHANGE_USER
 
     /// COM_CHANGE_USER: a new login on the same connection. Its database connections are replaced.
     func changeUser(_ packet: ByteBuffer) {
@@ -280,7 +284,7 @@ extension ProxySession {
         machine = SessionMachine(worker.configuration)
         closeUnrecorded()
         take(response)
-        // MariaDB takes this flag at the first login only.
+        // MariaDB honours CLIENT_IGNORE_SPACE only at the first login.
         machine.settings.ignoresSpace = false
         sequence = 1
         decoder = PacketDecoder(payloadBytesMax: Self.loginBytesMax)
@@ -293,12 +297,12 @@ extension ProxySession {
 
     // MARK: The client's address
 
-    /// Takes the PROXY header that a load balancer puts before what a client sends: whose connection it really is.
+    /// Consumes the PROXY header with which a load balancer reports the client's real address.
     ///
-    /// As at MariaDB (`proxy_protocol_networks`) it may come from some networks and is refused from all others; the greeting does
-    /// not wait for it, and the time for logging in bounds it.
+    /// As with MariaDB's `proxy_protocol_networks`, only some networks may send one. The greeting does not wait for the
+    /// header, and the login timeout applies to it.
     ///
-    /// - Returns: whether to go on with what follows; otherwise more is needed, or the client was turned away.
+    /// - Returns: False if more bytes are needed, or the client was refused.
     private func takeProxyHeader() -> Bool {
         let networks = worker.configuration.proxyProtocolNetworks
         let isWelcome = ends.map { ends in networks.contains { $0.contains(ends.source) } } ?? false
@@ -318,7 +322,7 @@ extension ProxySession {
         }
     }
 
-    /// Tells a database whose connection it gets; nil when it need not know.
+    /// The PROXY header with the client's address for new database connections; nil unless configured.
     var headerForDatabases: ProxyHeader? {
         worker.configuration.tellsClientAddress ? ends.map { ProxyHeader(ends: $0) } : nil
     }

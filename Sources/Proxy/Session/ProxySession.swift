@@ -5,7 +5,8 @@ import MariaDBWire
 import NIOCore
 import Statements
 
-/// One client's channel. It tells the ``SessionMachine`` what happens, and does what that returns.
+/// The channel handler for one client. It feeds events to the ``SessionMachine`` and executes the actions that it
+/// returns.
 final class ProxySession: ChannelInboundHandler, @unchecked Sendable {  // all state is confined to the loop
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
@@ -13,17 +14,17 @@ final class ProxySession: ChannelInboundHandler, @unchecked Sendable {  // all s
     let worker: ProxyWorker
     let connectionID: UInt32
     var machine: SessionMachine
-    /// Of ``SessionMachine/confirmed``.
+    /// The version of the shared confirmed writes that was last copied to ``SessionMachine/confirmed``.
     private var writesVersion: UInt64 = 0
     var context: ChannelHandlerContext?
-    /// From the client, not yet read.
+    /// Bytes from the client that are not parsed yet.
     var input = ByteBuffer()
 
     // MARK: The login
 
     let salt = NativePassword.makeSalt()
     var decoder = PacketDecoder(payloadBytesMax: ProxySession.loginBytesMax)
-    /// Of the next packet to the client during the login.
+    /// The sequence number of the next login packet to the client.
     var sequence: UInt8 = 0
     var hello: HandshakeResponse?
     var secret = BackendSecret.empty
@@ -33,9 +34,9 @@ final class ProxySession: ChannelInboundHandler, @unchecked Sendable {  // all s
     var compression: CompressionHandler?
     /// The client's address and the proxy's, or those of a PROXY header. Nil without TCP.
     var ends: ConnectionEnds?
-    /// A PROXY header may come.
+    /// True until the client's first bytes were checked for a PROXY header.
     var isFirst = true
-    /// The accounts with the client's name, and the host pattern of the one that fits.
+    /// The accounts with the client's user name, and the host pattern of the one that matched.
     var accounts: [ProxyAccount] = []
     var accountHost = ""
     var loginDeadline: Scheduled<Void>?
@@ -46,17 +47,17 @@ final class ProxySession: ChannelInboundHandler, @unchecked Sendable {  // all s
     var replica: BackendConnection?
     /// When to try lost replicas again.
     var lostReplicas: [BackendAddress: NIODeadline] = [:]
-    /// It sends an answer, or gets the rest of a command.
+    /// The database connection that is sending a response, or receiving the rest of a command.
     var answering: BackendConnection?
     var reader = ResponseReader(.results, capabilities: [])
-    /// Renumbers an answer's packets after the proxy has added some.
+    /// Rewrites a response's sequence numbers after the proxy has inserted packets.
     var renumbering: FrameCounter?
-    /// The rest of a large command, or of a local file, goes to ``answering``.
+    /// Set while the rest of a large command, or a LOAD DATA LOCAL file, is forwarded to ``answering``.
     var streaming: FrameCounter?
     private var failoverWait: Scheduled<Void>?
     private var pause: Scheduled<Void>?
     var killing: Kill?
-    /// A KILL CONNECTION has come through the proxy.
+    /// A KILL CONNECTION for this session has passed through a proxy.
     var isKilled = false
 
     var isReadingClient = true
@@ -64,11 +65,11 @@ final class ProxySession: ChannelInboundHandler, @unchecked Sendable {  // all s
     private var mustPumpAgain = false
     private var owesFlush = false
 
-    /// For a login with its attributes.
+    /// The size limit of a handshake response, including its connection attributes.
     static let loginBytesMax = 64 << 10
-    /// Longer commands go to the leader unread.
+    /// Commands longer than this go to the leader without being classified.
     static let inspectedBytesMax = 1 << 20
-    /// The beginning of a large command, with the types of 65,535 parameters.
+    /// How much of a large command is buffered before forwarding: enough for the types of 65,535 parameters.
     static let largeHeadBytes = 192 << 10
     static let inputBytesMax = 256 << 10
 
@@ -82,7 +83,7 @@ final class ProxySession: ChannelInboundHandler, @unchecked Sendable {  // all s
     var logger: Logger { worker.logger }
     var eventLoop: any EventLoop { worker.eventLoop }
 
-    // MARK: What the machine says
+    // MARK: Executing the state machine's actions
 
     func tell(_ event: (inout SessionMachine) -> SessionMachine.Action) {
         machine.servers = servers
@@ -173,7 +174,7 @@ final class ProxySession: ChannelInboundHandler, @unchecked Sendable {  // all s
 
     private func finish(_ reply: SessionMachine.Reply) {
         stopWaiting()
-        // The client still sends the rest of a large command, which would look like the next one.
+        // If the client is still sending a large command, its rest would be parsed as the next command.
         let isCut = streaming != nil
         answer(reply)
         if isCut { close() } else { pump() }
@@ -216,8 +217,8 @@ final class ProxySession: ChannelInboundHandler, @unchecked Sendable {  // all s
         if context.channel.isWritable, machine.phase == .ready { pump() }
     }
 
-    /// Reads what the client sent, as far as possible now. Commands that are answered at once call this again, so that call only
-    /// makes the loop go on.
+    /// Processes as much buffered client input as possible. Commands that are answered immediately re-enter this
+    /// method, which then only requests another iteration.
     func pump() {
         guard !isPumping else { return mustPumpAgain = true }
         isPumping = true
@@ -245,12 +246,12 @@ final class ProxySession: ChannelInboundHandler, @unchecked Sendable {  // all s
         }
     }
 
-    /// A client that does not read its answers gets no more of them.
+    /// Whether the next command may start. It may not while the client is not reading its responses.
     private var takesCommands: Bool {
         machine.phase == .ready && machine.current == nil && streaming == nil && context?.channel.isWritable == true
     }
 
-    /// Begins the next command. Returns false when more of it must come first.
+    /// Starts the client's next command. Returns false if more bytes are needed.
     private func begin() -> Bool {
         guard let header = input.getInteger(at: input.readerIndex, endianness: .little, as: UInt32.self) else {
             return false
@@ -269,7 +270,7 @@ final class ProxySession: ChannelInboundHandler, @unchecked Sendable {  // all s
         if isLarge, !counter.isEnded { streaming = counter }
         if input.readableBytes == 0 { input = ByteBuffer() }
         if let compression {
-            // The last answer has numbers of its own.
+            // Flush the previous response before the frame sequence numbers restart.
             flushOwed()
             compression.commandBegins()
         }
@@ -278,7 +279,7 @@ final class ProxySession: ChannelInboundHandler, @unchecked Sendable {  // all s
         return true
     }
 
-    /// Stops reading from a client that sends too much, and starts again.
+    /// Pauses reading from a client whose input is piling up, and resumes when it has drained.
     func holdClient() {
         let reads = wantsMore
         guard reads != isReadingClient, let context else { return }
@@ -289,7 +290,7 @@ final class ProxySession: ChannelInboundHandler, @unchecked Sendable {  // all s
 
     private var wantsMore: Bool {
         if takesCommands { return true }
-        // As fast as the database takes a large command.
+        // Read a large command no faster than the database accepts it.
         if streaming != nil, let answering, !answering.isWritable { return false }
         return input.readableBytes < Self.inputBytesMax
     }
@@ -297,7 +298,7 @@ final class ProxySession: ChannelInboundHandler, @unchecked Sendable {  // all s
     func write(_ bytes: ByteBuffer) { context?.write(wrapOutboundOut(bytes), promise: nil) }
     func flush() { context?.flush() }
 
-    /// Flushes at the end of the loop's round.
+    /// Defers the flush to the end of the current event loop tick.
     func flushSoon() {
         guard !owesFlush else { return }
         owesFlush = true
@@ -313,7 +314,7 @@ final class ProxySession: ChannelInboundHandler, @unchecked Sendable {  // all s
         flush()
     }
 
-    /// An OK without a message. One may follow, with its length before it.
+    /// The payload of an OK packet without an info message. A length-encoded message may be appended.
     var okPayload: ByteBuffer {
         var payload = ByteBuffer(bytes: [0x00, 0x00, 0x00])
         payload.writeInteger(machine.flags.rawValue, endianness: .little)
@@ -339,10 +340,10 @@ final class ProxySession: ChannelInboundHandler, @unchecked Sendable {  // all s
         }
     }
 
-    /// Ends the session. A command under way gets no answer, as when a server is lost.
+    /// Closes the session. A command in flight gets no response, as when a server is lost.
     func close() {
         guard machine.phase != .closed else { return }
-        // Otherwise the connections may still bring answers, and nobody else can use them.
+        // Only an idle session's connections can be pooled; others may still receive responses.
         let leavesInOrder =
             machine.phase == .ready && machine.current == nil && answering == nil && streaming == nil && !isKilled
         machine.phase = .closed

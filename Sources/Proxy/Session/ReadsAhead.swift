@@ -10,7 +10,7 @@ extension SessionMachine {
     static let isolationQuestion = SessionStep("SELECT @@global.tx_isolation", .readIsolation)
     private static let ownSnapshots: Set<String> = ["READ-COMMITTED", "READ-UNCOMMITTED"]
 
-    /// Whether only the isolation level decides.
+    /// Whether a replica could serve this read of an `autocommit = 0` session, if the isolation level allows.
     func wouldReadAhead(_ request: ClientCommand) -> Bool {
         !flags.contains(.autocommit) && leader?.isInTransaction != true && request.summary.route == .replica
             && !request.wantsLeader && replica?.isInTransaction != true && consistency != .leader
@@ -33,6 +33,6 @@ extension SessionMachine {
 }
 
 extension ServerStatus {
-    /// As a server with `autocommit = 0` sends them after a read.
+    /// The status flags that a server with `autocommit = 0` would send after a read.
     var ahead: ServerStatus { subtracting(.autocommit).union(.inTransaction) }
 }

@@ -2,7 +2,7 @@ import MariaDBWire
 import NIOCore
 import Statements
 
-/// Why a statement went where it did. `SHOW WOLFSCALE ROUTE` tells a developer.
+/// Why a statement was routed to the leader or a replica, as `SHOW WOLFSCALE ROUTE` reports it.
 enum RouteReason: String {
     case nothing = "the session has sent no statement yet"
     case reads = "a follower can answer it"
@@ -20,7 +20,7 @@ enum RouteReason: String {
 }
 
 extension SessionMachine {
-    /// Follows ``route(_:)``.
+    /// Explains a routing decision. Keep it in step with ``route(_:)``.
     func reason(for request: ClientCommand, at place: Place) -> RouteReason {
         if place == .replica { return .reads }
         if leader?.holds.contains(.tableLocks) == true { return .tableLocks }
@@ -38,7 +38,7 @@ extension SessionMachine {
         }
     }
 
-    /// For `SHOW WOLFSCALE ROUTE`: a statement by which a database gives the answer.
+    /// Rewrites `SHOW WOLFSCALE ROUTE` into a SELECT of constants for a database to answer. Nil for other statements.
     func routeQuery(for request: ClientCommand) -> ByteBuffer? {
         guard request.summary.verb == .show, let text = request.text, text.readableBytes < 64,
             String(buffer: text).uppercased().split(whereSeparator: { $0.isWhitespace || $0 == ";" })

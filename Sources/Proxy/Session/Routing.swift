@@ -6,16 +6,16 @@ struct AvailableServers: Equatable {
     /// Nil while there is no leader.
     var leaderEpoch: UInt64?
     var hasReplica = false
-    /// No other leader can have been elected in the meantime.
+    /// Whether the leader lease is valid, so that no other leader can have been elected.
     var isLeaderCertain = true
     /// False once the lease of a bridge's primary site has expired: another site may be taking the writes.
     var hasLease = true
-    /// The leader still takes writes, and waits for open transactions before a planned move.
+    /// The leader still accepts writes, and waits for open transactions before a switchover.
     var isDraining = false
     var isGalera = false
 }
 
-/// Chooses the database for a command by what the session's connections hold.
+/// Routes a command to the leader or a replica, according to the state on the session's connections.
 extension SessionMachine {
     enum Route: Equatable {
         case to(Place)
@@ -24,11 +24,11 @@ extension SessionMachine {
         case refuse
     }
 
-    /// With these at the leader, reads go there, too: a view or a lock can make any read depend on them.
+    /// Session state that pins reads to the leader: through a view or a lock, any read can depend on it.
     private static let ties: StatementEffects = [
         .leaderOnly, .temporaryTable, .nextTransaction, .tableLocks, .userVariables, .serverState, .opaque,
     ]
-    /// A READ ONLY transaction at a replica can't use these.
+    /// The statement effects that are refused in a READ ONLY transaction on a replica.
     private static let foreignAtReplica: StatementEffects = [
         .userVariables, .temporaryTable, .serverState, .leaderOnly, .lastInsertID, .unreported, .tracking,
     ]
@@ -39,7 +39,7 @@ extension SessionMachine {
             return summary.effects.isDisjoint(with: Self.foreignAtReplica) ? .to(.replica) : .refuse
         }
         if mustFinishAtLeader || isReplicaBehind(for: request) { return .to(.leader) }
-        // Even if that server leads no more.
+        // A transaction stays on its server, even if that is no longer the leader.
         if isInTransaction { return readsAhead(request) ? routeOfReads() ?? .to(.leader) : .to(.leader) }
         let leader: Route = servers.leaderEpoch == nil ? .awaitLeader : .to(.leader)
         if request.wantsLeader { return leader }

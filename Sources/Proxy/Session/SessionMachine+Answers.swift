@@ -3,7 +3,7 @@ import MariaDBWire
 import NIOCore
 import Statements
 
-/// What answers change in the client's session.
+/// Updates the session's state from the databases' responses.
 extension SessionMachine {
     /// Reads the flags of an OK or EOF packet.
     mutating func told(_ status: StatusPacket) {
@@ -19,7 +19,7 @@ extension SessionMachine {
             leader?.holds.insert(.nextTransaction)
         }
         let isAutocommit = status.flags.contains(.autocommit)
-        // The flags alone show SET @@autocommit.
+        // The server reports SET @@autocommit only through the status flags.
         if isAutocommit != flags.contains(.autocommit) {
             changed("autocommit", to: isAutocommit ? "1" : "0", at: place)
         }
@@ -42,7 +42,7 @@ extension SessionMachine {
             (unpublishedCommit, positionIsUnknown) = (Commit(gtid: nil), true)
         }
         guard !status.isOK, let summary = current?.summary else { return }
-        // An EOF packet does not say what changed. After a write without functions it was the GTID.
+        // An EOF packet carries no session state. After a write that calls no functions, only the GTID changed.
         let hasCommitted = summary.effects.contains(.writes) && !status.flags.contains(.inTransaction)
         if hasCommitted { positionIsUnknown = true }
         if summary.hasOwnSettings, summary.effects.isEmpty { return }
@@ -50,14 +50,15 @@ extension SessionMachine {
             unpublishedCommit = Commit(gtid: nil)
         }
         if status.flags.contains(.sessionStateChanged), !hasCommitted || summary.effects.contains(.opaque) {
-            // The next OK packet tells it. It can be a GTID: a read may have written through a function.
+            // The next OK packet reports the change. It may be a GTID, as a read can write through a function.
             leader?.untold.mayHaveMore = true
             positionIsUnknown = true
             if summary.effects.contains(.opaque) { leader?.holds.insert(.opaque) }
         }
     }
 
-    /// Reads the session's changes in a packet. Returns its payload with those that the client asked for.
+    /// Applies the session state changes in an OK packet. Returns its payload with only the changes that the client
+    /// tracks.
     mutating func rewrite(_ payload: UnsafeRawBufferPointer, _ status: StatusPacket) -> ByteBuffer {
         if let changes = status.changes, let place = current?.place {
             let setsNames = current?.setsNames ?? false
@@ -73,7 +74,7 @@ extension SessionMachine {
         return tracking.filtered(payload, status)
     }
 
-    /// - Parameter hadMore: the change can be that of an earlier statement.
+    /// - Parameter hadMore: The reported change may stem from an earlier statement.
     private mutating func take(_ change: SessionChange, from place: Place, _ hadMore: Bool) {
         switch change {
         case .systemVariable("last_gtid", let value):
@@ -100,7 +101,7 @@ extension SessionMachine {
         }
     }
 
-    /// Takes what the leader's server told when it was asked.
+    /// Applies the session state changes that the leader reported for one of the proxy's internal statements.
     mutating func take(_ changes: [SessionChange]) {
         leader?.untold.mayHaveMore = false
         for case .systemVariable(let name, let value) in changes where name != "tx_read_only" || !hasReadOnlyLeader {
@@ -113,7 +114,7 @@ extension SessionMachine {
         hasToldDialect = false
     }
 
-    /// The proxy itself has set that (``ClientCommand/isRepeated``).
+    /// Whether the proxy, not the client, set `tx_read_only` on the leader (``ClientCommand/isRepeated``).
     private var hasReadOnlyLeader: Bool { leader?.settings.isReadOnly == true }
 
     private mutating func changed(_ name: String, to value: String, at place: Place) {
@@ -122,40 +123,40 @@ extension SessionMachine {
         if name == "sql_mode" { (dialect, hasToldDialect) = (SQLDialect(sqlMode: value), true) }
         if name == "sql_mode", value.contains("ORACLE") { isTiedToLeader = true }
         if Self.aboutEarlierStatements.contains(name), !value.uppercased().hasSuffix("OFF") { isTiedToLeader = true }
-        // A replica must get its own modes back.
+        // The client overwrote autocommit or tx_read_only on the replica, so the proxy must set them again.
         if place == .replica, SessionSettings.replicaVariables.contains(name) { replica?.settings.tracking = .nobody }
     }
 
-    /// With these, answers depend on what the connection did before: SHOW PROFILES lists its statements, OPTIMIZER_TRACE explains
-    /// the last one, and `WHERE id IS NULL` finds the row that it inserted last.
+    /// Variables that make results depend on the connection's history: SHOW PROFILES lists its statements,
+    /// OPTIMIZER_TRACE explains the last one, and `WHERE id IS NULL` finds the last inserted row.
     private static let aboutEarlierStatements: Set<String> = ["profiling", "optimizer_trace", "sql_auto_is_null"]
 
-    /// Takes an ERR packet's payload. Returns nil when the client gets the error, otherwise how the command goes on. An error that
-    /// cannot be read goes to the client, too.
+    /// Handles an ERR packet from a database. Returns nil to forward it to the client, also if it is malformed;
+    /// otherwise the next action.
     mutating func refused(_ payload: ByteBuffer) -> Action? {
         guard let error = try? ServerError(payload), let request = current, let place = request.place else {
             return nil
         }
         if replica?.isInTransaction == true {
-            // A single server names the transaction as the reason, and has no `read_only`.
+            // Report what a single server would: the READ ONLY transaction, not the replica's `read_only`.
             guard error.isOfReadOnlyServer, request.isRefusedWholly, !request.isAnswered else { return nil }
             return finish(.error(1792, "25006", "Cannot execute statement in a READ ONLY transaction"))
         }
-        // The repeated command writes after all. The lost leader may have done it.
+        // The retried read turned out to write. The lost leader may have committed it, so the outcome is unknown.
         if place == .leader, leader?.settings.isReadOnly == true, error.code == 1792 { return .end }
         guard !request.isAnswered else { return nil }
         switch place {
         case .replica:
-            // A view or function writes, which only the leader can do. So this is no read.
+            // The apparent read writes through a view or function, so retry it on the leader.
             guard error.code == 1290 || error.code == 1792, request.isWhole else { return nil }
             current?.summary.effects.insert(.writes)
             current?.wantsLeader = true
         case .leader:
             guard error.isOfReadOnlyServer else { return nil }
-            // The server hands over, and the transaction or the locks with it.
+            // The server is being demoted, so the session's transaction or locks are lost.
             if mustFinishAtLeader { return .end }
             guard request.isRefusedWholly, !isWaitOver else { return nil }
-            // This server leads no more and has done nothing. The next leader gets the command.
+            // The demoted server rejected the command without effect, so retry it on the next leader.
             isPaused = true
             guard forgetLeader() else { return .end }
         }
@@ -169,14 +170,14 @@ extension SessionMachine {
         current?.place = nil
     }
 
-    // MARK: The end of an answer
+    // MARK: Completing a command
 
-    /// These leave FOUND_ROWS() as it was.
+    /// The statement kinds that do not change FOUND_ROWS().
     private static let keepsFoundRows: [StatementVerb] = [
         .set, .begin, .beginReadOnly, .commit, .rollback, .unlockTables,
     ]
 
-    /// The client has the whole answer.
+    /// Records a command's effects on the session, after the client has received its whole response.
     mutating func completed(failed: Bool) {
         guard let place = current?.place, let request = current.take() else { return }
         forgetCommand()
@@ -185,7 +186,7 @@ extension SessionMachine {
             self[place]?.settings.version = version
             self[place]?.settings.namesVersion = version
         }
-        // It changes nothing, and SHOW WARNINGS is still about the statement before it.
+        // COM_PING changes nothing, and SHOW WARNINGS still refers to the statement before it.
         if request.command == Command.ping { return }
         if place == .leader {
             settleLeader(request, failed: failed)
@@ -210,7 +211,8 @@ extension SessionMachine {
     }
 
     private mutating func settleLeader(_ request: ClientCommand, failed: Bool) {
-        // SET TRANSACTION waits for the next transaction. Failed and prepared statements, and some reads, have none.
+        // SET TRANSACTION stays pending until a transaction starts. Failed statements, prepares and some reads start
+        // none.
         if !failed, request.command != Command.prepare, request.summary.endsWaitForTransaction {
             leader?.holds.remove(.nextTransaction)
         }
@@ -232,7 +234,7 @@ extension SessionMachine {
         if isThere, replica?.isOutdated == true, replica?.isInTransaction == false { replica = nil }
     }
 
-    /// After COM_RESET_CONNECTION the session is as after its login.
+    /// Handles COM_RESET_CONNECTION, which returns the session to its state after the login.
     mutating func reset() {
         if replica?.isInTransaction == true || replica?.step != nil { replica = nil }
         replica?.willReset(from: settings)
@@ -244,7 +246,7 @@ extension SessionMachine {
 }
 
 extension ConnectionRecord {
-    /// Notes what a statement left in the server's session.
+    /// Records the state that a statement left on the connection, such as locks and temporary tables.
     fileprivate mutating func settle(_ summary: StatementSummary, failed: Bool) {
         if summary.effects.contains(.tracking) { settings.tracking = .client }
         var effects = summary.effects.subtracting([

@@ -13,7 +13,8 @@ extension SessionMachine {
             && (current?.summary.effects.contains(.writes) == true || leader?.hasUnloggedWrite == true)
     }
 
-    /// Called for each status packet of such an answer, after its session changes were read.
+    /// Tracks whether the session has a write without a GTID. Call it for each OK or EOF packet that may confirm a
+    /// write, after applying its session state changes.
     mutating func trackUnloggedWrite(_ status: StatusPacket, _ payload: UnsafeRawBufferPointer) {
         guard let request = current else { return }
         let effects = request.summary.effects
@@ -36,7 +37,7 @@ extension SessionMachine {
             return nil
         }
         leader?.hasUnloggedWrite = false
-        // The function fails if the binary log is off. The statement leaves ROW_COUNT() at 0 or 1, as the write did.
+        // BINLOG_GTID_POS() fails if the binary log is off. The check leaves ROW_COUNT() at 0 or 1, as the write did.
         let call = "BINLOG_GTID_POS('wolfscale',0)"
         if status.affectedRows == 0 { return "DO \(call)" }
         let isUnloggedOnPurpose =

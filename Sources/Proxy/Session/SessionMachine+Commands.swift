@@ -3,7 +3,7 @@ import MariaDBWire
 import NIOCore
 import Statements
 
-/// The client's command under way.
+/// The client's command in progress, with its routing state.
 struct ClientCommand {
     let command: UInt8
     /// The whole packet, or the beginning of a large one.
@@ -11,29 +11,30 @@ struct ClientCommand {
     var summary = StatementSummary(verb: .other, route: .anywhere)
     /// Nil for commands without an answer.
     var shape: ResponseShape? = .results
-    /// The client's number of the prepared statement.
+    /// The prepared statement's id, as the client knows it.
     var statement: UInt32?
-    /// Large commands are not whole here, so they can't be sent again.
+    /// False for a large command that is streamed, and so cannot be retried.
     let isWhole: Bool
-    /// Replicas can't do it.
+    /// The command must run on the leader.
     var wantsLeader = false
-    /// A replica answers for a transaction that has only read (``SessionMachine/readsAhead(_:)``).
+    /// A replica serves this read for a transaction that has not written yet (``SessionMachine/readsAhead(_:)``).
     var isAhead = false
     /// A replica may answer without the session's last writes.
     var acceptsOldRows = false
     /// The replica did not catch up with other sessions' writes in time.
     var missesOthersWrites = false
     var hasRequestedPosition = false
-    /// Where the leader was at some moment after the command began.
+    /// The leader's GTID position, sampled after the command began.
     var leaderPosition: GTIDPosition?
-    /// It stands for `SHOW WOLFSCALE ROUTE`.
+    /// The command is a rewritten `SHOW WOLFSCALE ROUTE`.
     var asksRoute = false
     var isSent = false
-    /// The database that has it; nil for a KILL, which has a connection of its own.
+    /// The database that the command was sent to; nil for a KILL, which has its own connection.
     var place: Place?
-    /// A lost leader may have done it. It looks like a read, but can write through a view: the next leader must not write.
+    /// The command is a retry that a lost leader may have executed. It looks like a read but could write through a
+    /// view, so the next leader runs it read-only.
     var isRepeated = false
-    /// The client has a part of the answer.
+    /// Part of the response was already forwarded to the client.
     var isAnswered = false
     /// The status packet that is being read reports a new GTID.
     var hasGTID = false
@@ -47,13 +48,13 @@ struct ClientCommand {
             length: packet.readableBytes - PacketFraming.headerBytes - 1)
     }
 
-    /// It can be done twice without harm.
+    /// Whether the command is safe to execute twice.
     var isRead: Bool {
         guard isWhole else { return false }
         return command == Command.prepare || (summary.route < .asBefore && summary.effects.isEmpty)
     }
 
-    /// A read-only server that refuses it has done nothing.
+    /// Whether a `read_only` error guarantees that the command had no effect.
     var isRefusedWholly: Bool {
         isWhole && summary.isSingle && summary.verb == .atomicWrite
             && summary.effects.subtracting(.endsTransaction) == .writes
@@ -66,7 +67,7 @@ struct ClientCommand {
         return text.readableBytes <= "ROLLBACK;".utf8.count
     }
 
-    /// `SET NAMES …` and `SET CHARACTER SET …`.
+    /// Whether the command is `SET NAMES …` or `SET CHARACTER SET …`.
     var setsNames: Bool {
         guard command == Command.query, summary.verb == .set, summary.isSingle, let text else { return false }
         let words = String(buffer: text.getSlice(at: text.readerIndex, length: min(64, text.readableBytes)) ?? text)
@@ -76,7 +77,7 @@ struct ClientCommand {
     }
 }
 
-/// From a client's packet to a command.
+/// Parses client packets into commands.
 extension SessionMachine {
     /// Takes the client's next command: its whole packet, or the beginning of a large one.
     mutating func begin(_ packet: ByteBuffer, isWhole: Bool) -> Action {
@@ -90,7 +91,7 @@ extension SessionMachine {
                 request = ClientCommand(command: command, packet: query, isWhole: true, asksRoute: true)
             }
         case Command.prepare:
-            // Until it succeeds no statement is the last one, as in the server.
+            // As in MariaDB, there is no "last prepared statement" until this prepare succeeds.
             lastStatementID = 0
             request.summary = isWhole ? summarize(packet) : .unknown
             if let softer = softKill(request) { return begin(softer, isWhole: true) }
@@ -116,7 +117,8 @@ extension SessionMachine {
             query.writePacket(ByteBuffer(bytes: [Command.query] + Array("KILL \(id)".utf8)), sequence: 0)
             return begin(query, isWhole: true)
         case Command.ping:
-            // Otherwise a connection that was idle for too long is replaced unseen.
+            // Without server-side state the proxy answers the ping, since a timed-out connection is replaced
+            // transparently.
             guard hasStateElsewhere else { return .finish(.ok) }
             request.summary.route = .leader
             request.shape = .onePacket
@@ -134,8 +136,8 @@ extension SessionMachine {
         return leader.map { !$0.holds.isEmpty || $0.untold != UntoldChanges() } ?? false
     }
 
-    /// `KILL QUERY` of a commit that waits for its quorum would give that client an OK for a write that no other host has. Drivers send it when
-    /// a timeout ends. `KILL SOFT` ends everything but that wait.
+    /// Rewrites KILL to `KILL SOFT`, which interrupts everything except the wait for the quorum. Drivers send `KILL
+    /// QUERY` on a timeout; for a waiting commit, it would confirm a write that no other host has.
     private func softKill(_ request: ClientCommand) -> ByteBuffer? {
         guard let range = request.summary.softRange, let text = request.text else { return nil }
         var payload = ByteBuffer(bytes: [request.command])
@@ -155,7 +157,7 @@ extension SessionMachine {
                     1235, "42000",
                     "SET SESSION AUTHORIZATION is not supported through the proxy; log in as that account"))
         }
-        // The proxy's settings can stand beside other variables, or be prepared.
+        // A `@wolfscale_…` variable can be set together with other variables, or in a prepared statement.
         if request.summary.consistency != nil || request.summary.after != nil, let error = apply(request.summary) {
             return .finish(error)
         }
@@ -170,13 +172,13 @@ extension SessionMachine {
         return .kill(query: query, id: id)
     }
 
-    /// The number in a KILL is not the proxy's: the leader gets the statement as it is.
+    /// Forwards a KILL to the leader unchanged, because its id is not a proxy's connection id.
     mutating func passKill() -> Action {
         current?.isSent = false
         return next()
     }
 
-    /// Applies `SET @wolfscale_… = …`. Returns an error for a value that makes no sense.
+    /// Applies `SET @wolfscale_… = …`. Returns an error for an invalid value.
     private mutating func apply(_ summary: StatementSummary) -> Reply? {
         if let text = summary.consistency {
             guard let wanted = ReadConsistency(rawValue: text.lowercased()) else {
@@ -200,7 +202,7 @@ extension SessionMachine {
             "Variable '\(variable)' can't be set to the value of '\(value.prefix(64))'; \(hint)")
     }
 
-    // MARK: Texts
+    // MARK: Classifying statements
 
     func summarize(_ packet: ByteBuffer) -> StatementSummary {
         let dialect = dialect
@@ -210,7 +212,7 @@ extension SessionMachine {
             let text = UnsafeRawBufferPointer(rebasing: bytes[(PacketFraming.headerBytes + 1)...])
             if isAmbiguous, text.contains(where: { $0 >= 0x80 }) { return .unknown }
             var summary = StatementClassifier.summarize(text, dialect: dialect)
-            // Each server fills the tables of a system schema by itself.
+            // The tables of a system schema differ from server to server.
             if isInSystemSchema { summary.route = max(summary.route, .anywhere) }
             return summary
         }

@@ -7,7 +7,7 @@ extension SessionMachine {
     mutating func lost(_ place: Place, _ reason: BackendEnd) -> Action {
         guard phase == .ready else { return lostAtLogin(place, reason) }
         if place == .replica { return lostReplica() }
-        // For example, the account has changed since the client's login.
+        // The database rejected a reconnect, for example because the account changed since the client's login.
         if let error = reason.refusal { return current == nil ? .end : .refuse(.error(error)) }
         return lostLeader()
     }
@@ -34,7 +34,7 @@ extension SessionMachine {
         if wasInTransaction { return .end }
         guard let request = current, request.place == .replica else { return next() }
         guard !request.isAnswered, request.isWhole, mayRepeat() else { return .end }
-        // After the second replica, ask the leader.
+        // After losing two replicas, retry on the leader.
         if repeats > 1 { current?.wantsLeader = true }
         takeBack()
         return next()
@@ -51,19 +51,20 @@ extension SessionMachine {
         return forgetLeader() ? next() : .end
     }
 
-    /// Whether another server can do the command, even if this one has done it.
+    /// Whether the current command can be retried elsewhere, even if this server has executed it.
     private var mayAskAgain: Bool {
         guard let request = current else { return false }
         return request.isRead && !request.isAnswered && !(request.place == .leader && isInTransaction)
     }
 
-    /// Gives the command to the next leader. Preparing a write does no harm, and MariaDB refuses it on a read-only connection.
+    /// Retries the command on the next leader, read-only. A prepare is exempt: it is harmless, and MariaDB refuses to
+    /// prepare a write on a read-only connection.
     private mutating func repeatCommand() {
         if current?.command != Command.prepare { current?.isRepeated = true }
         takeBack()
     }
 
-    /// A command that crashes its servers is repeated a few times only.
+    /// Counts a retry. Retries are limited, because the command itself may be crashing the servers.
     private mutating func mayRepeat() -> Bool {
         repeats += 1
         return repeats <= Self.repeatsMax
@@ -71,7 +72,8 @@ extension SessionMachine {
 
     private static let repeatsMax = 3
 
-    /// Drops the leader's record, and notes what is lost. Returns false when the session can't go on without it.
+    /// Drops the leader connection's record and notes the lost state. Returns false if the session cannot continue
+    /// without it.
     mutating func forgetLeader() -> Bool {
         guard let leader else { return true }
         self.leader = nil
@@ -90,10 +92,11 @@ extension SessionMachine {
         return true
     }
 
-    /// Leaves a former leader, unless that is busy (``needsOldLeader``), and a replica that the cluster no longer offers.
+    /// Handles a new cluster view: disconnects from a former leader unless ``needsOldLeader``, and from a replica that
+    /// is no longer offered.
     mutating func serversChanged(offersReplica: Bool) -> Action {
         guard phase == .ready else { return next() }
-        // A switchover has begun. The former leader can still tell what the next one must know.
+        // A switchover has begun. Fetch unreported session state while the former leader can still supply it.
         if servers.leaderEpoch == nil, current == nil, let action = askLeader() { return action }
         if let epoch = servers.leaderEpoch, let leader, leader.epoch != epoch {
             if current?.place == .leader, mayAskAgain {
@@ -104,7 +107,7 @@ extension SessionMachine {
         }
         replica?.isOutdated = !offersReplica
         if !offersReplica, replica?.isInTransaction == false {
-            // It may never answer.
+            // A withdrawn replica may never respond, so retry its read elsewhere.
             if current?.place == .replica, mayAskAgain { takeBack() }
             if current?.place != .replica { replica = nil }
         }
@@ -114,7 +117,8 @@ extension SessionMachine {
     /// The client waits for the leader's answer, or has a transaction or locks there.
     var needsOldLeader: Bool { current?.place == .leader || mustFinishAtLeader }
 
-    /// A switchover waits for the client to commit or to unlock its tables. So its statements must reach the server that leads no more.
+    /// Whether statements must still go to the outgoing leader, because a switchover waits for the client to commit or
+    /// unlock its tables.
     var mustFinishAtLeader: Bool {
         if leader?.isInTransaction == true || leader?.holds.contains(.tableLocks) == true { return true }
         // SET TRANSACTION is the first statement of its transaction.

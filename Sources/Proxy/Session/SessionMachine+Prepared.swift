@@ -7,7 +7,7 @@ import Statements
 /// With cached metadata, a server leaves column definitions out of an answer when it has sent the same before. The session's other
 /// server has not. So the proxy remembers which definitions the client has, and which ones each server believes it has.
 struct PreparedStatement {
-    /// Nil when it is too long to be kept. The statement then ends with its connection.
+    /// The SQL text; nil if it is too long to keep. The statement then cannot be prepared on another connection.
     var text: ByteBuffer?
     var summary = StatementSummary.unknown
     let parameterCount: Int
@@ -17,7 +17,8 @@ struct PreparedStatement {
     private(set) var types: ByteBuffer?
     /// Counts the changes of ``types``.
     private(set) var typesVersion = 0
-    /// The ``ConnectionRecord/number`` of the leader that has pieces of long parameters; 0 when no leader took them.
+    /// The ``ConnectionRecord/number`` of the leader connection that holds COM_STMT_SEND_LONG_DATA chunks; 0 if they
+    /// were lost.
     var longDataAt: UInt64?
 
     mutating func note(types: ByteBuffer) {
@@ -30,23 +31,24 @@ struct PreparedStatement {
 
 /// What one database knows of a prepared statement.
 struct PreparedCopy {
-    /// The database's number.
+    /// The statement id that this database assigned.
     let id: UInt32
     /// The ``PreparedStatement/typesVersion`` that the database has.
     var typesVersion = 0
     /// The column definitions that the database believes the client has; nil for none.
     var columns: ColumnsDigest?
-    /// These definitions as packets, if the client does not have them.
+    /// The column definition packets, kept if the client has not received them.
     var definitions: ByteBuffer?
 }
 
-/// Prepared statements. Each database has its own numbers for them, and gets them when it first needs them.
+/// Prepared statements. Each database assigns its own statement ids, and prepares a statement when it first has to
+/// execute it.
 extension SessionMachine {
     private static let idOffset = PacketFraming.headerBytes + 1
-    /// Stands for the statement that was prepared last.
+    /// The special statement id that means the most recently prepared statement.
     private static let lastPrepared: UInt32 = 0xFFFF_FFFF
     static let ownStatementIDs: ClosedRange<UInt32> = 0x4000_0000...0x7FFF_FFFF
-    /// For the texts, and as much again for column definitions.
+    /// The per-session memory limit for prepared SQL texts. Column definitions have a separate limit of the same size.
     static let statementBytesMax = 16 << 20
 
     mutating func beginPrepared(_ request: consuming ClientCommand) -> Action {
@@ -61,7 +63,8 @@ extension SessionMachine {
         request.summary.route = .leader
         switch request.command {
         case Command.execute:
-            // Its number must be translated. The answer is the same as for the text.
+            // Run a prepared KILL as a text query, because its connection id must be translated. The response is the
+            // same.
             if case .kill = statement.summary.verb, let text = statement.text {
                 return begin(Self.query(text), isWhole: true)
             }
@@ -107,10 +110,10 @@ extension SessionMachine {
         Command.fetch: "mysqld_stmt_fetch", Command.resetStatement: "mysqld_stmt_reset",
     ]
 
-    // MARK: To a database
+    // MARK: Translating commands for a database
 
-    /// Puts the database's number into the packet, and the parameters' types if the database lacks them. Returns what must be done
-    /// before; nil when the packet can be sent.
+    /// Writes the database's statement id into the packet, and the parameter types if the database lacks them. Returns
+    /// an action that must run first; nil when the packet can be sent.
     mutating func address(
         _ packet: inout ByteBuffer, _ id: UInt32, _ request: ClientCommand, at place: Place
     ) -> Action? {
@@ -136,7 +139,7 @@ extension SessionMachine {
         return add(statement.types, at, to: &packet) ? nil : .end
     }
 
-    /// Where an execute says whether the parameters' types follow, and where they stand.
+    /// The offsets of the "types follow" flag and of the parameter types in an execute packet.
     private struct TypesPlace {
         let flagAt: Int
         let flag: UInt8
@@ -146,7 +149,7 @@ extension SessionMachine {
         init?(_ command: UInt8, parameters: Int) {
             switch command {
             case Command.execute:
-                // After the cursor's type and the number of executions come the marks of NULLs.
+                // The NULL bitmap follows the cursor type and the iteration count.
                 (flagAt, flag) = (idOffset + 4 + 1 + 4 + (parameters + 7) / 8, 0x01)
                 typesAt = flagAt + 1
             case Command.bulkExecute: (flagAt, flag, typesAt) = (idOffset + 4, 0x80, idOffset + 4 + 2)
@@ -159,7 +162,8 @@ extension SessionMachine {
         }
     }
 
-    /// Returns false when they do not fit into the packet. Without types the database would take every value for a string.
+    /// Inserts the parameter types into an execute packet; without them the database would read every value as a
+    /// string. Returns false if they do not fit.
     private func add(_ types: ByteBuffer?, _ place: TypesPlace, to packet: inout ByteBuffer) -> Bool {
         let (flagAt, typesAt) = (packet.readerIndex + place.flagAt, packet.readerIndex + place.typesAt)
         guard let types, !place.isFlagSet(in: packet),
@@ -167,7 +171,7 @@ extension SessionMachine {
             let flags = packet.getInteger(at: flagAt, as: UInt8.self),
             let values = packet.getSlice(at: typesAt, length: packet.writerIndex - typesAt)
         else { return true }
-        // The header has the length of the whole command, even if this is the beginning only.
+        // The header holds the whole command's length, even if only its start is buffered.
         let count = (header & 0xFF_FFFF) + UInt32(types.readableBytes)
         guard count < PacketFraming.payloadBytesMax else { return false }
         packet.setInteger(count, at: packet.readerIndex, endianness: .little)
@@ -186,7 +190,7 @@ extension SessionMachine {
         statements[id]?.note(types: types)
     }
 
-    /// Ends a command whose long parameters are lost.
+    /// Fails a command whose COM_STMT_SEND_LONG_DATA chunks were lost with the leader.
     mutating func loseLongData(_ request: ClientCommand) -> Action {
         if let id = request.statement {
             let isExecuted = request.command == Command.execute || request.command == Command.bulkExecute
@@ -198,12 +202,12 @@ extension SessionMachine {
 
     private static let mustBePrepared = Reply.error(1615, "HY000", "Prepared statement needs to be re-prepared")
 
-    /// Takes the answer to ``SessionStep/Purpose/prepare(_:)``. Returns nil when the command can go on.
+    /// Handles the response when the proxy re-prepares a statement. Returns nil if the client's command can continue.
     mutating func prepared(_ id: UInt32, _ answer: InternalAnswer, at place: Place) -> Action? {
         switch answer {
         case .value, .changes: return .end
         case .error(let error):
-            // A READ ONLY transaction at the replica cannot go on at the leader.
+            // A READ ONLY transaction on the replica cannot continue on the leader.
             guard place == .replica, replica?.isInTransaction != true else { return finish(.error(error)) }
             current?.wantsLeader = true
             return nil
@@ -226,7 +230,7 @@ extension SessionMachine {
         }
     }
 
-    /// Takes the answer to the client's COM_STMT_PREPARE. Returns the client's number for the statement.
+    /// Handles the response to the client's COM_STMT_PREPARE. Returns the statement id to give the client.
     mutating func prepared(_ id: UInt32, parameters: Int) -> UInt32 {
         guard let request = current, let place = request.place else { return id }
         let own = freeStatementID(like: id)
@@ -242,7 +246,8 @@ extension SessionMachine {
         return own
     }
 
-    /// The database's own number if it is free, so that commands pass unchanged. Otherwise one that no database reaches.
+    /// Chooses the client's statement id: the database's if it is free, so that packets need no rewriting; otherwise
+    /// one from a range that no database reaches.
     private mutating func freeStatementID(like id: UInt32) -> UInt32 {
         if id < Self.ownStatementIDs.lowerBound, statements[id] == nil { return id }
         repeat {
@@ -260,7 +265,8 @@ extension SessionMachine {
         return copy.definitions
     }
 
-    /// The client has got column definitions: those that the database sent, or ``missingDefinitions`` when `told` is nil.
+    /// Records which column definitions the client received: those that the database sent, or ``missingDefinitions`` if
+    /// the digest is nil.
     mutating func clientKnows(_ told: ColumnsDigest?) {
         guard let request = current, let place = request.place,
             let id = request.command == Command.prepare ? lastStatementID : request.statement, statements[id] != nil
@@ -273,7 +279,7 @@ extension SessionMachine {
 }
 
 extension PreparedCopy {
-    /// Whether the client will understand the answer to an execute.
+    /// Whether the client has, or can be given, the column definitions that this database's results use.
     fileprivate func fits(_ statement: PreparedStatement) -> Bool {
         columns == nil || columns == statement.columns || definitions != nil
     }

@@ -3,21 +3,22 @@ import MariaDBWire
 import NIOCore
 import Statements
 
-/// Decides for one client's session, without channels and timers. ``ProxySession`` tells it what happened and does what it returns.
+/// The state machine of one client's session, without channels or timers. ``ProxySession`` feeds it events and executes
+/// its actions.
 ///
-/// A session has up to two database connections, each with a ``ConnectionRecord``. When a connection is lost, its record decides
-/// whether the session goes on.
+/// A session has up to two database connections, each with a ``ConnectionRecord``. When a connection is lost, its
+/// record decides whether the session can continue.
 struct SessionMachine {
     enum Phase: Equatable {
-        /// The client has the greeting.
+        /// The greeting was sent; the client's handshake response is next.
         case greeted
-        /// The client was asked for another login method.
+        /// An authentication switch request was sent to the client.
         case switching
         /// The proxy looks the account up.
         case checking
         /// The proxy logs the client in to a database.
         case connecting
-        /// That database has asked the client itself.
+        /// The database's authentication challenge was relayed to the client.
         case relaying
         case ready
         case closed
@@ -28,14 +29,15 @@ struct SessionMachine {
         case wait
         /// After `proxy.failover_wait_ms`, set ``SessionMachine/isWaitOver`` and call ``SessionMachine/next()``.
         case awaitLeader
-        /// The same; and after a short while, clear ``SessionMachine/isPaused`` and call it, too.
+        /// Like ``awaitLeader``, but also clear ``SessionMachine/isPaused`` after a short delay and call
+        /// ``SessionMachine/next()``.
         case pause
-        /// Make a new connection in that place.
+        /// Open a new connection to the leader or a replica.
         case connect(Place)
         case run(SessionStep, at: Place)
-        /// Send the client's command, and pass the answer on.
+        /// Send the client's command to a database, and forward the response.
         case send(ByteBuffer, to: Place)
-        /// Close a prepared statement by the databases' numbers, then call ``SessionMachine/next()``.
+        /// Close a prepared statement under each database's statement id, then call ``SessionMachine/next()``.
         case closeStatement(atLeader: UInt32?, atReplica: UInt32?)
         case kill(query: Bool, id: UInt64)
         case changeUser(ByteBuffer)
@@ -47,7 +49,7 @@ struct SessionMachine {
         case end
     }
 
-    /// An answer of the proxy's own.
+    /// A response that the proxy generates itself.
     enum Reply: Equatable {
         case nothing
         case ok
@@ -60,7 +62,7 @@ struct SessionMachine {
     }
 
     struct Commit {
-        /// Nil if the server did not report it.
+        /// The commit's GTID; nil if the server did not report it.
         var gtid: GTID?
     }
 
@@ -69,40 +71,41 @@ struct SessionMachine {
     var settings = SessionSettings()
     var tracking = ClientTracking(isEnabled: false)
     var consistency: ReadConsistency
-    /// The session's own transactions, and those of `@wolfscale_after`.
+    /// The GTID position that the session's reads must see: its own commits, and `@wolfscale_after`.
     var position = GTIDPosition()
     /// The session has committed a transaction whose GTID it does not know.
     var positionIsUnknown = false
     /// What the proxy had confirmed to any client when the command began. Set this before ``begin(_:isWhole:)``.
     var confirmed = ConfirmedWrites()
-    /// The commit in the last status packet, until the other sessions know of it.
+    /// The commit that the last OK packet reported, until it is published to the other sessions.
     var unpublishedCommit: Commit?
-    /// The flags of the last answer.
+    /// The server status flags of the last response.
     var flags: ServerStatus = .autocommit
     /// What quotes and backslashes mean in the session's statements.
     var dialect: SQLDialect = []
-    /// The server has just told the SQL mode. Its flags can be wrong: a procedure that sets the mode changes them, but not the mode.
+    /// The current packet reported `sql_mode`, which overrides its status flags. Those can be wrong: a procedure that
+    /// sets the mode changes the flags, but not the session's mode.
     var hasToldDialect = false
-    /// The isolation level of sessions that set none; nil until somebody needs to know.
+    /// The server's global isolation level; nil until a routing decision needs it.
     var defaultIsolation: String?
-    /// Replicas can't have the session's settings.
+    /// All reads go to the leader, because the session's settings cannot be reproduced on a replica.
     var isTiedToLeader = false
 
-    /// Set this before every call that returns an ``Action``.
+    /// The databases that are currently available. Update this before every call that returns an ``Action``.
     var servers = AvailableServers()
     var leader: ConnectionRecord?
     var replica: ConnectionRecord?
     private var lastNumber: UInt64 = 0
-    /// What the session lost with a leader. A statement that needs it ends the session.
+    /// The kinds of session state that were lost with a leader. A statement that needs one closes the session.
     var lostEffects: StatementEffects = []
 
     var current: ClientCommand?
     var lastRoute = RouteReason.nothing
-    /// Do not connect to the leader yet: it may be dying.
+    /// Delays reconnecting to the leader, which may be shutting down.
     var isPaused = false
-    /// The command, or the login, has waited long enough for a leader.
+    /// The command or login has timed out waiting for a leader.
     var isWaitOver = false
-    /// How often the command was repeated.
+    /// How often the current command was retried.
     var repeats = 0
 
     var statements: [UInt32: PreparedStatement] = [:]
@@ -119,7 +122,7 @@ struct SessionMachine {
         causalTimeout = configuration.causalTimeout
     }
 
-    /// Read and changed in place, because a copy of a record is costly.
+    /// The record of the leader or replica connection. Accessed in place, because copying it is costly.
     subscript(place: Place) -> ConnectionRecord? {
         _read { if place == .leader { yield leader } else { yield replica } }
         _modify { if place == .leader { yield &leader } else { yield &replica } }
@@ -128,7 +131,7 @@ struct SessionMachine {
     /// The session has a transaction at the leader, or the next statement begins one.
     var isInTransaction: Bool { leader?.isInTransaction == true || !flags.contains(.autocommit) }
 
-    // MARK: What to do now
+    // MARK: Choosing the next action
 
     mutating func next() -> Action {
         if phase == .connecting { return logIn() }
@@ -156,7 +159,8 @@ struct SessionMachine {
 
     var mayLogInAtReplica: Bool { phase == .connecting && allowsStaleReads && servers.hasReplica }
 
-    /// A database must let the client in: it knows the default schema, limits and locks.
+    /// Completes the login on a database, because only it can check the default schema, resource limits and account
+    /// locks.
     private mutating func logIn() -> Action {
         if let leader, leader.epoch != servers.leaderEpoch { self.leader = nil }
         guard leader == nil, replica == nil else { return .wait }
@@ -164,7 +168,7 @@ struct SessionMachine {
         return reach(.leader) ?? .wait
     }
 
-    /// The connection is there. Of the session it has the schema only.
+    /// Records a successful database login. The connection has the session's default schema, but no other settings yet.
     mutating func loggedIn(_ place: Place, flags: ServerStatus, _ capabilities: Capabilities) {
         self[place]?.isReady = true
         self[place]?.capabilities = capabilities
@@ -182,7 +186,7 @@ struct SessionMachine {
         return .connect(place)
     }
 
-    /// Returns nil when the connection is there.
+    /// The next action towards a usable connection to the leader or replica; nil if it is ready.
     mutating func reach(_ place: Place) -> Action? {
         if let isReady = self[place]?.isReady {
             guard isReady else { return .wait }
@@ -204,17 +208,17 @@ struct SessionMachine {
 
     // MARK: Before a command is sent
 
-    /// Does one thing that the connection lacks for the command, or sends it.
+    /// Runs the next setup step that the connection needs for the command, or sends the command.
     private mutating func prepare(_ place: Place, _ request: ClientCommand) -> Action {
         guard self[place]?.step == nil else { return .wait }
         if place == .replica, replica?.isInTransaction == false, let action = askLeader() { return action }
         if place == .leader, leader?.untold.isDue == true, let action = askLeader() { return action }
-        // First, because the schema or a table can be as new as the rows.
+        // Wait for replication before replaying settings, because the schema or a table may be as new as the rows.
         if place == .replica, let action = awaitWrites(request) { return action }
         let step: SessionStep? =
             switch place {
             case .leader: leader?.missing(settings, at: place, writes: !request.isRepeated)
-            // A transaction there has all settings.
+            // A replica with an open transaction already has all of the session's settings.
             case .replica where replica?.isInTransaction == true: nil
             case .replica: replica?.missing(settings, at: place, writes: false)
             }
@@ -243,7 +247,7 @@ struct SessionMachine {
         return .run(step, at: place)
     }
 
-    /// Takes the answer to the place's ``SessionStep``.
+    /// Handles the response to the ``SessionStep`` in flight on a connection.
     mutating func answered(_ answer: InternalAnswer, at place: Place) -> Action {
         guard let step = self[place]?.step else { return .wait }
         self[place]?.step = nil
@@ -273,7 +277,7 @@ struct SessionMachine {
             switch answer {
             case .changes(let changes): take(changes)
             case .value, .prepared: break
-            // For example, the account may no longer set them.
+            // The variables cannot be read back, for example because the account lost the privilege to set them.
             case .error: leader?.holds.formUnion([.leaderOnly, .untold])
             }
         case .reset: if case .error = answer { replica = nil } else { replica?.reset() }
@@ -291,16 +295,16 @@ struct SessionMachine {
                 break
             }
             if meansReadOnly(error.code, at: place) {
-                // The next leader gets the command.
+                // The server was demoted, so retry the command on the next leader.
                 isPaused = true
                 return forgetLeader() ? next() : .end
             }
-            // The server can't take the session over.
+            // The server rejected the session's settings.
             guard place == .replica else { return .end }
             isTiedToLeader = true
             replica = nil
         }
-        // A leader that hands over may have more than one question to answer.
+        // During a switchover, more unreported session state may remain to fetch from the old leader.
         if current == nil, place == .leader, let action = askLeader() { return action }
         return next()
     }
@@ -310,7 +314,7 @@ struct SessionMachine {
         place == .leader && leader?.settings.isAtLeader == false && errorCode == Self.wrongValue
     }
 
-    /// Of a variable.
+    /// ER_WRONG_VALUE_FOR_VAR.
     private static let wrongValue: UInt16 = 1231
 
     /// Ends the command with the proxy's own answer.

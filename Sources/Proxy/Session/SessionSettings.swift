@@ -1,10 +1,10 @@
 import Statements
 
-/// The settings of a client's session, which every connection can get.
+/// The settings of a client's session, which the proxy can replay on any database connection.
 struct SessionSettings {
     struct Variable: Equatable {
         var value: String
-        /// The ``version`` at which it changed.
+        /// The settings ``version`` at which this variable last changed.
         var version: UInt64
     }
 
@@ -13,25 +13,26 @@ struct SessionSettings {
     private(set) var variables: [String: Variable] = [:]
     /// The last `SET NAMES …` or `SET CHARACTER SET …`, because the server does not report its collation.
     private(set) var names: Variable?
-    /// Kept, because each statement asks.
+    /// Whether the character set of SET NAMES may hide quotes in multibyte characters. Cached, as every statement
+    /// checks it.
     private var areNamesAmbiguous = false
-    /// `wsrep_sync_wait` asks for fresh reads.
+    /// Whether the session has set `wsrep_sync_wait`, which requests fresh reads.
     private(set) var syncsReads = false
     /// Counts the changes of variables.
     private(set) var version: UInt64 = 0
     /// The login's flag for the SQL mode IGNORE_SPACE, which the server forgets at a reset.
     var ignoresSpace = false
-    /// COM_SET_OPTION; nil when the handshake's flag holds.
+    /// The multi-statement option from COM_SET_OPTION; nil while the handshake's flag applies.
     var multiStatements: Bool?
 
-    /// These belong to one statement, to one server, or to the proxy.
+    /// Variables that are never replayed, because they belong to one statement, one server, or the proxy.
     static let ignored: Set<String> = [
         "timestamp", "insert_id", "last_insert_id", "identity", "rand_seed1", "rand_seed2", "pseudo_thread_id",
         "gtid_seq_no", "warning_count", "error_count", "in_transaction", "session_track_system_variables",
         "session_track_schema", "session_track_state_change", "session_track_transaction_info",
     ]
 
-    /// Setting the second variable undoes what the first one did, and the server does not tell.
+    /// Pairs of variables in which setting one overrides the other, without the server reporting it.
     private static let overriddenBy = [
         "wsrep_sync_wait": "wsrep_causal_reads", "wsrep_causal_reads": "wsrep_sync_wait",
         "sql_big_selects": "max_join_size", "max_join_size": "sql_big_selects",
@@ -45,7 +46,7 @@ struct SessionSettings {
         return Self.overriddenBy[name].flatMap { variables[$0] }.map { $0.version < known.version } ?? true
     }
 
-    /// Returns the new version, which the reporting connection has.
+    /// Records a variable's new value. Returns the settings version, which the connection that reported it now has.
     mutating func changed(_ name: String, to value: String) -> UInt64 {
         syncsReads = SyncWait.syncsReads(variable: name, value: value) ?? syncsReads
         guard !Self.ignored.contains(name), !holds(name, value) else { return version }
@@ -67,7 +68,7 @@ struct SessionSettings {
     ///
     /// - Parameter login: the collation that the client named at its login.
     func hasAmbiguousCharacterSet(login: UInt8) -> Bool {
-        // It was set after the names, which would have removed it.
+        // If character_set_client is recorded, it was set after SET NAMES, which would have cleared it.
         if let set = variables["character_set_client"]?.value { return Self.ambiguousNames.contains(set) }
         return names == nil ? Self.ambiguousCollations.contains(login) : areNamesAmbiguous
     }
@@ -99,12 +100,13 @@ struct SessionSettings {
         variables.filter { !Self.replicaVariables.contains($0.key) }.mapValues(\.value)
     }
 
-    /// Replicas never write, and read in no transaction but the client's.
+    /// The settings of every replica connection: it never writes, and opens no implicit transactions.
     static let replicaModes = "autocommit=1,tx_read_only=1"
     /// The variables in ``replicaModes``.
     static let replicaVariables: Set<String> = ["tx_read_only", "transaction_read_only", "autocommit"]
 
-    /// Sets the variables that changed after `version`; nil when there are none. Replicas keep ``replicaModes``.
+    /// The SET statement for the variables that changed after `version`; nil if there are none. Replicas keep
+    /// ``replicaModes``.
     func statement(since version: UInt64, at place: Place) -> String? {
         let own = place == .replica ? Self.replicaVariables : []
         let changed = variables.filter { $0.value.version > version && !own.contains($0.key) }
@@ -113,7 +115,8 @@ struct SessionSettings {
         return assignments.isEmpty ? nil : "SET SESSION " + assignments.joined(separator: ",")
     }
 
-    /// A number, a quoted string, or a hexadecimal literal for strings that quotes do not suit.
+    /// Formats a variable's value as an SQL literal: a number, a quoted string, or hexadecimal if it would need
+    /// escaping.
     static func literal(_ name: String, _ value: String) -> String {
         if value.isEmpty { return name == "character_set_results" ? "NULL" : "''" }
         if value.utf8.allSatisfy({ "-.0123456789".utf8.contains($0) }), Double(value) != nil { return value }

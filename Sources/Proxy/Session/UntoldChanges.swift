@@ -16,18 +16,19 @@ import Statements
 /// | `SET STATEMENT name = … FOR …` | the temporary value; the old one with the next change |
 /// | a CALL that runs `CREATE TEMPORARY TABLE … AS SELECT` | nothing |
 struct UntoldChanges: Equatable {
-    /// Their values are not known.
+    /// The session variables whose current values the proxy does not know.
     var variables: Set<String> = []
-    /// Others may have changed, too. The server tells them with the next change.
+    /// Further variables may have changed. The server reports them with the next tracked change.
     var mayHaveMore = false
     var mayHaveTables = false
-    /// Drivers change the tracking when they connect, and Java's sends `SET @@sql_select_limit`. Unless the proxy asks soon, their
-    /// sessions end with a leader's host.
+    /// Fetch the variables before the next command. Drivers change `session_track_…` when they connect, and Java's
+    /// sends `SET @@sql_select_limit`; unless fetched early, their sessions could not survive the loss of the leader's
+    /// host.
     var isDue = false
 
     var hasVariables: Bool { mayHaveMore || !variables.isEmpty }
 
-    /// A variable that is set to its own value is reported.
+    /// A SET that assigns each unknown variable to itself, which makes the server report its value.
     var statement: String {
         let assignments = variables.sorted().map { ",`\($0)`=@@session.`\($0)`" }
         return "SET SESSION session_track_schema=1" + assignments.joined()
@@ -38,13 +39,14 @@ struct UntoldChanges: Equatable {
 }
 
 extension SessionMachine {
-    /// Asks the leader's server about untold changes before a replica answers.
+    /// Fetches untracked session state from the leader, before another server takes over. Nil if there is nothing to
+    /// fetch.
     mutating func askLeader() -> Action? {
         guard let leader, leader.isReady, let step = leader.question(settings) else { return nil }
         return leader.step == nil ? run(step, at: .leader) : .wait
     }
 
-    /// Notes what the server has not told of a command that has ended at the leader.
+    /// Records the session state that a finished command may have changed without the leader reporting it.
     mutating func noteUntold(_ request: ClientCommand, failed: Bool) {
         let effects = request.summary.effects
         if request.summary.mayMakeTables {
@@ -66,7 +68,7 @@ extension SessionMachine {
         return text.withUnsafeReadableBytes { AssignedVariables.names(in: $0, dialect: dialect) }
     }
 
-    /// Whether the server tells a value that ends with the statement under way.
+    /// Whether a reported variable only has its value for the current `SET STATEMENT … FOR …`.
     func isTemporary(_ name: String) -> Bool {
         guard let request = current, request.summary.hasOwnSettings, let names = assignedVariables(request) else {
             return false

@@ -1,14 +1,14 @@
 import MariaDBWire
 import NIOCore
 
-/// Tells definitions of columns apart: a 64-bit FNV-1a hash over their packets' payloads, in pieces of any size.
+/// A fingerprint of column definitions: the 64-bit FNV-1a hash of their packets' payloads, computed incrementally.
 /// (draft-eastlake-fnv, "The FNV Non-Cryptographic Hash Algorithm".)
 struct ColumnsDigest: Equatable {
     private var value: UInt64 = 0xCBF2_9CE4_8422_2325
 
     init() {}
 
-    /// - Parameter packets: whole ones.
+    /// - Parameter packets: Complete column definition packets, with headers.
     init(packets: ByteBuffer) {
         var rest = packets
         while let header = rest.readInteger(endianness: .little, as: UInt32.self),

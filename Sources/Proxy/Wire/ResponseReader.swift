@@ -1,7 +1,7 @@
 import MariaDBWire
 import NIOCore
 
-/// What the answer to a command looks like.
+/// The kind of response that a command produces.
 enum ResponseShape: Equatable, Sendable {
     /// OK, ERR, a request for a local file, or result sets with rows in text or binary form.
     case results
@@ -11,26 +11,26 @@ enum ResponseShape: Equatable, Sendable {
     case rows
     /// Column definitions up to an EOF.
     case fields
-    /// One packet, whatever it is.
+    /// Exactly one packet of any kind.
     case onePacket
 }
 
-/// Finds in a stream of packets from a server where an answer ends and what it says about the session, looking at headers and first
-/// bytes only: rows pass unread, in any number and size. (MariaDB knowledge base, "Client/Server Protocol".)
+/// Finds the end of a server's response and the session status in it. It inspects only headers and first bytes, so rows
+/// of any number and size pass unparsed. (MariaDB knowledge base, "Client/Server Protocol".)
 ///
-/// Pure: bytes in, events out. Bytes that are no answer give ``Event/broken(_:)``, never a trap.
+/// Pure: bytes in, events out. Malformed input yields ``Event/broken(_:)``, never a trap.
 struct ResponseReader {
     enum Event: Equatable {
         /// An OK packet, or the EOF packet that closes rows or columns; the range is its payload's.
         case status(StatusPacket, payload: Range<Int>, isLast: Bool)
         case error(payload: Range<Int>)
-        /// The head of a result set whose columns' definitions are left out, because the server counts on the client to have them
-        /// (only with ``ResponseReader/tellsOmissions``).
+        /// The start of a result set whose column definitions are omitted, because the server assumes that the client
+        /// has cached them. Only reported with ``ResponseReader/tellsOmissions``.
         case withoutDefinitions(payload: Range<Int>)
         case prepared(statementID: UInt32, payload: Range<Int>, isLast: Bool)
         /// LOAD DATA LOCAL: the server wants the file; its OK or ERR follows.
         case wantsFile(payload: Range<Int>)
-        /// The end of an answer that has nothing to tell.
+        /// The response ended without a status packet to report.
         case done
         case broken(String)
     }
@@ -48,27 +48,27 @@ struct ResponseReader {
         case ended
     }
 
-    /// No OK, EOF or ERR packet is larger than this; one that says so is no answer.
+    /// An OK, EOF or ERR packet that declares a larger size is malformed.
     static let statusBytesMax = 16 << 20
 
     private let deprecatesEOF: Bool
     private let cachesMetadata: Bool
     private var phase: Phase
-    /// Bytes of the packet under way that are still to pass.
+    /// The bytes of the current packet that remain to be skipped.
     private var skip = 0
     /// Whether the next packet continues the one before (its length was the maximum).
     private var continues = false
-    /// Whether the packet under way will continue.
+    /// Whether the current packet has the maximum length, and so continues in the next.
     private var willContinue = false
     private let digestsColumns: Bool
     private var digest = ColumnsDigest()
-    /// Whether the packet under way is a column's definition to be digested.
+    /// Whether the current packet is a column definition that goes into the digest.
     private var isDigested = false
-    /// What the definitions of columns that came last came to; nil when there were none, or nobody asked.
+    /// The digest of the latest column definitions; nil if there were none, or no digest was requested.
     private(set) var columns: ColumnsDigest?
     var tellsOmissions = false
 
-    /// - Parameter digestsColumns: whether ``columns`` is wanted.
+    /// - Parameter digestsColumns: Whether to hash the column definitions into ``columns``.
     init(_ shape: ResponseShape, capabilities: Capabilities, digestsColumns: Bool = false) {
         self.digestsColumns = digestsColumns
         deprecatesEOF = capabilities.contains(.deprecateEOF)
@@ -85,10 +85,10 @@ struct ResponseReader {
 
     var isEnded: Bool { phase == .ended && skip == 0 }
 
-    /// Reads on from `start` until something is to be told or the bytes end.
+    /// Parses from `start` until the next event or the end of the input.
     ///
-    /// - Returns: up to where the bytes were understood. With an event that has a payload, its end. Bytes beyond it are to be given
-    ///   again together with those that follow.
+    /// - Returns: The offset up to which bytes were parsed; for an event with a payload, the payload's end. Pass the
+    ///   remaining bytes again, together with new input.
     mutating func scan(_ bytes: UnsafeRawBufferPointer, from start: Int) -> (end: Int, event: Event?) {
         var position = start
         while !isEnded {
@@ -99,7 +99,7 @@ struct ResponseReader {
                 position += step
                 if skip > 0 { return (position, nil) }
                 if isDigested { columns = digest }
-                // The last definition of a statement that is prepared, where no EOF packet follows it.
+                // With CLIENT_DEPRECATE_EOF, a prepare response ends with its last definition.
                 if phase == .ended { return (position, .done) }
                 continue
             }
@@ -114,7 +114,7 @@ struct ResponseReader {
                 continue
             }
             guard count > 0 else {
-                // An empty packet stands nowhere but at the end of what continues.
+                // An empty packet is only valid after a packet of maximum length.
                 return (position, .broken("an empty packet"))
             }
             guard bytes.count > payload else { return (position, nil) }
@@ -138,7 +138,7 @@ struct ResponseReader {
         return (position, nil)
     }
 
-    /// Whether the packet can pass unread: a row, a column's definition, a cursor's row.
+    /// Whether the packet can be skipped without parsing: a row, or a column or parameter definition.
     private func isBulk(first: UInt8, count: Int) -> Bool {
         switch phase {
         case .rows:
@@ -155,7 +155,7 @@ struct ResponseReader {
         if case .columns = phase { true } else { false }
     }
 
-    /// A packet that needed no reading has been found.
+    /// Advances the phase past a row or definition packet that is skipped unparsed.
     private mutating func passed() {
         switch phase {
         case .columns(let left, let hasRows):
@@ -234,7 +234,8 @@ struct ResponseReader {
         _ payload: UnsafeRawBufferPointer, _ range: Range<Int>, hasRows: Bool
     ) -> Event? {
         guard let status = StatusPacket(payload) else { return .broken("the end of columns") }
-        // With a cursor the rows are fetched later. The loops of a procedure set the flag too, but more follows there.
+        // With a cursor, the rows are fetched later. Loops in a stored procedure also set the cursor flag, but more
+        // results follow there.
         let isLast = !hasRows || (status.flags.contains(.cursorExists) && !status.flags.contains(.moreResults))
         phase = isLast ? .ended : .rows
         return isLast ? .status(status, payload: range, isLast: true) : nil

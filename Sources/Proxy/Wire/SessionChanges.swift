@@ -5,12 +5,12 @@ import NIOCore
 enum SessionChange: Equatable {
     case systemVariable(name: String, value: String)
     case schema(String)
-    /// The session changed in a way that no other entry tells: a user variable, a temporary table.
+    /// The session changed in a way that no other entry describes, such as a user variable or a temporary table.
     case state
-    /// Transaction characteristics, transaction state, GTIDs of MySQL: passed over.
+    /// An entry that the proxy skips: transaction characteristics, transaction state or MySQL's GTIDs.
     case other(type: UInt8)
 
-    /// The entries in their order; stops at what is malformed.
+    /// Calls `body` with each session state entry and its byte range, in order. Stops at a malformed entry.
     static func read(_ bytes: UnsafeRawBufferPointer, _ body: (SessionChange, Range<Int>) -> Void) {
         var reader = ByteReader(bytes)
         while reader.left > 0 {
@@ -20,7 +20,7 @@ enum SessionChange: Equatable {
             var entry = ByteReader(UnsafeRawBufferPointer(rebasing: bytes[range]))
             switch type {
             case 0:
-                // One entry may hold several pairs.
+                // One entry may hold several name-value pairs.
                 while entry.left > 0 {
                     guard let name = entry.lengthEncodedText(), let value = entry.lengthEncodedText() else { break }
                     body(.systemVariable(name: name, value: value), whole)
@@ -33,21 +33,21 @@ enum SessionChange: Equatable {
     }
 }
 
-/// What of the server's session state a client gets to see: what it asked for, not what the proxy asked for.
+/// The client's own `session_track_…` settings. The proxy tracks everything, and filters the reports down to these.
 struct ClientTracking: Equatable {
-    /// Lower case; nil stands for all (`*`).
+    /// The tracked system variables, in lower case; nil for all (`*`).
     var variables: Set<String>? = Self.defaults
     var schema = true
     var state = false
     var transaction = false
-    /// CLIENT_SESSION_TRACK; without it nothing.
+    /// Whether the client set CLIENT_SESSION_TRACK. Without it, no changes are forwarded.
     var isEnabled: Bool
 
     static let defaults: Set<String> = [
         "autocommit", "character_set_client", "character_set_connection", "character_set_results", "time_zone",
     ]
 
-    /// Takes in what ``SessionStep/Purpose/readTracking`` was answered.
+    /// Parses the client's tracking settings from the result of ``SessionStep/Purpose/readTracking``.
     mutating func read(_ text: String) {
         let marks = text.utf8.prefix(3).map { $0 == UInt8(ascii: "1") }
         guard marks.count == 3 else { return }
@@ -56,7 +56,7 @@ struct ClientTracking: Equatable {
         variables = list == "*" ? nil : Set(list.split(separator: ",").map { $0.lowercased().filter { $0 != " " } })
     }
 
-    /// The payload for the client of an OK packet that has changes: only the entries it wants.
+    /// Rewrites an OK packet's payload to keep only the session state entries that the client tracks.
     func filtered(_ payload: UnsafeRawBufferPointer, _ status: StatusPacket) -> ByteBuffer {
         guard let changes = status.changes, let messageStart = status.messageStart else {
             return ByteBuffer(bytes: payload)

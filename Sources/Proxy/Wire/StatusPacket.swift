@@ -1,24 +1,24 @@
 import MariaDBWire
 import NIOCore
 
-/// What an OK packet, or an EOF packet, says of the session.
+/// A parsed OK or EOF packet.
 struct StatusPacket: Equatable {
     var flags: ServerStatus
-    /// Where they stand in the payload.
+    /// The offset of the status flags in the payload.
     var flagsAt = 3
     var warnings: UInt16 = 0
     var affectedRows: UInt64 = 0
     var lastInsertID: UInt64 = 0
     /// False for the short EOF packet, which has no room for session state.
     var isOK = true
-    /// Whether it ends a result set.
+    /// Whether the packet terminates a result set.
     var endsRows = false
     /// Where the length-encoded message begins, relative to the payload; nil when there is none.
     var messageStart: Int?
     /// The session state changes, relative to the payload, without their length; nil when there are none.
     var changes: Range<Int>?
 
-    /// - Parameter payload: from the 00 or FE on. Nil when it is neither an OK nor an EOF packet.
+    /// Parses a payload, starting at its 0x00 or 0xFE byte. Nil if it is neither an OK nor an EOF packet.
     init?(_ payload: UnsafeRawBufferPointer) {
         var reader = ByteReader(payload)
         guard let first = reader.byte(), first == 0x00 || first == 0xFE else { return nil }
@@ -52,7 +52,7 @@ extension StatusPacket {
         guard affectedRows > 0, let messageStart else { return affectedRows > 0 }
         var reader = ByteReader(UnsafeRawBufferPointer(rebasing: payload[messageStart...]))
         guard let message = reader.lengthEncodedText() else { return true }
-        // With that option, an upsert counts a row that it has left as it was as one affected row and one duplicate.
+        // With CLIENT_FOUND_ROWS, an upsert counts an unchanged row as one affected row and one duplicate.
         return !message.hasPrefix("Rows matched: \(affectedRows)  Changed: 0 ")
             && !message.hasPrefix("Records: \(affectedRows)  Duplicates: \(affectedRows) ")
     }

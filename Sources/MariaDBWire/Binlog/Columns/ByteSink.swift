@@ -1,5 +1,5 @@
-/// A growing piece of memory for the many short appends of columns, where a `ByteBuffer`'s bookkeeping would cost more than the copy.
-/// Its owner frees it.
+/// A growable raw buffer for the many short appends of column values, where a `ByteBuffer`'s bookkeeping would cost
+/// more than the copy. The owner must call ``free()``.
 struct ByteSink {
     private(set) var bytes: UnsafeMutablePointer<UInt8>?
     private(set) var count = 0
@@ -11,7 +11,7 @@ struct ByteSink {
     mutating func append(_ source: UnsafePointer<UInt8>, _ length: Int) {
         if length > capacity - count { grow(by: length) }
         guard let bytes, length > 0 else { return }
-        // Most values are a few bytes, for which a call costs more than a loop.
+        // Most values have only a few bytes, for which calling memcpy costs more than a loop.
         if length <= 8 {
             for index in 0..<length { bytes[count + index] = source[index] }
         } else {

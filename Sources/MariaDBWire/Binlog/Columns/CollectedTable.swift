@@ -1,6 +1,6 @@
 import NIOCore
 
-/// The columns of one table, as a sender collects them from the rows of a group.
+/// Collects the rows of one table column by column, for columnar encoding.
 final class CollectedTable {
     let layout: RowLayout
     var heads = RowImagesCache()
@@ -10,9 +10,9 @@ final class CollectedTable {
 
     deinit { for section in sections { section?.free() } }
 
-    /// Takes whole rows apart.
+    /// Appends the values of complete rows to their columns.
     ///
-    /// - Precondition: They fit (``RowImages/fit(_:_:)``).
+    /// - Precondition: ``RowImages/rowCount(in:_:)`` has validated the rows.
     func add(_ rows: UnsafeRawBufferPointer, _ images: RowImages, _ wanted: [RowSection]) {
         guard let base = rows.baseAddress?.assumingMemoryBound(to: UInt8.self) else { return }
         var at = 0
@@ -23,7 +23,7 @@ final class CollectedTable {
         for (index, section) in wanted.enumerated() { sections[section.rawValue] = open[index] }
     }
 
-    /// Appends what is needed to find the streams again to `directory`, and the streams.
+    /// Appends the table's column streams to `streams`, and their layout and lengths to `directory`.
     func write(to directory: inout ByteBuffer, _ streams: inout ColumnStreams) {
         directory.writeVarint(layout.columns.count)
         for column in layout.columns { directory.writeMultipleIntegers(column.kind.rawValue, column.width) }
@@ -33,7 +33,7 @@ final class CollectedTable {
     }
 }
 
-/// The columns of a table in the rows' images of one kind. Its owner frees it.
+/// Collects a table's columns for one kind of row image. The owner must call ``free()``.
 private struct CollectedSection {
     private var nulls = ByteSink()
     private let columns: UnsafeMutableBufferPointer<CollectedColumn>
@@ -43,7 +43,7 @@ private struct CollectedSection {
         _ = columns.initialize(from: layout.columns.map(CollectedColumn.init))
     }
 
-    /// - Returns: the length of the image.
+    /// Appends one row image to the columns, and returns its length in bytes.
     @inline(__always)
     mutating func add(_ image: UnsafePointer<UInt8>, _ present: [Int]) -> Int {
         var at = (present.count + 7) / 8

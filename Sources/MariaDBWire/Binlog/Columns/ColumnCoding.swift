@@ -1,14 +1,14 @@
 import NIOCore
 
-/// How the values of one column of one section are written. The numbers are on the wire.
+/// How the values of one column are encoded. The raw values are part of the wire format.
 enum ColumnCoding: UInt8 {
     /// One stream: the values' first bytes, then their second bytes, and so on.
     case planes = 0
-    /// The same of the differences between neighbours, with the sign in the lowest bit.
+    /// Byte planes of the zigzag-encoded deltas between consecutive values.
     case differencePlanes = 1
-    /// Two streams: the planes of the lengths, then the contents, one after the other.
+    /// Two streams: the byte planes of the values' lengths, then the concatenated values.
     case contents = 2
-    /// Two streams: the different values, each behind its length, then for each value a byte, its index among them.
+    /// Two streams: the distinct values, each with a length prefix, then a one-byte dictionary index per value.
     case dictionary = 3
 
     var streams: Int {
@@ -19,10 +19,10 @@ enum ColumnCoding: UInt8 {
     }
 }
 
-/// What a sender has collected of one column of one section.
+/// Collects the values of one column, for one kind of row image, and chooses their encoding.
 struct CollectedColumn {
     let form: ColumnForm
-    /// Fixed values, or the lengths of variable ones.
+    /// The values of a fixed-width column, or the lengths of a variable-length one.
     var fixed = ByteSink()
     var contents = ByteSink()
 
@@ -33,7 +33,7 @@ struct CollectedColumn {
         contents.free()
     }
 
-    /// Appends the streams to `output` in the coding that promises most, and empties the column.
+    /// Appends the column's streams to `output` in the encoding likely to compress best, and empties the column.
     mutating func write(to output: inout ColumnStreams) -> ColumnCoding {
         defer { free() }
         let width = Int(form.width)
@@ -57,7 +57,7 @@ struct CollectedColumn {
     }
 }
 
-/// Values of equal width, turned: bytes of the same place are more alike than neighbours.
+/// Transposes fixed-width values into byte planes, because bytes at the same offset are more alike than adjacent ones.
 enum ColumnPlanes {
     static func of(_ values: UnsafeBufferPointer<UInt8>, _ width: Int) -> ByteBuffer {
         guard width > 1, let source = values.baseAddress else { return ByteBuffer(bytes: values) }
@@ -79,11 +79,12 @@ enum ColumnPlanes {
     }
 }
 
-/// Differences of neighbouring numbers, of at most eight bytes.
+/// Delta encoding for a column of integers of at most eight bytes.
 enum ColumnDifferences {
     static let widthMax = 8
 
-    /// Whether they need less than half of the bits in which the values differ from the first.
+    /// Whether delta encoding is worthwhile: the deltas need under half of the bits in which the values differ from the
+    /// first.
     static func pay(_ values: UnsafeBufferPointer<UInt8>, _ width: Int, isBig: Bool) -> Bool {
         guard width > 0, width <= widthMax, let base = values.baseAddress, values.count > width else { return false }
         let first = load(base, width, isBig)
@@ -127,7 +128,7 @@ enum ColumnDifferences {
         }
     }
 
-    /// A difference of numbers of `width` bytes with its sign in the lowest bit, so that small ones are short either way.
+    /// Zigzag-encodes a delta of `width` bytes: the sign moves to the lowest bit, so small negative deltas stay small.
     @inline(__always)
     static func folded(_ difference: UInt64, _ width: Int) -> UInt64 {
         let unused = UInt64(64 - 8 * width)

@@ -1,6 +1,6 @@
-/// Reads the values of one column of one section back, in order. Offsets are into the memory that holds all streams.
+/// Decodes the values of one column in order. Offsets refer to the buffer that holds all streams.
 struct ColumnCursor {
-    /// Where the values of a ``ColumnCoding/dictionary`` lie.
+    /// The location of one dictionary value in the streams.
     struct Entry {
         var offset: Int
         var length: Int
@@ -9,15 +9,15 @@ struct ColumnCursor {
     private let coding: ColumnCoding
     private let form: ColumnForm
     private let first: Range<Int>
-    /// How many values, and how many of them have been read.
+    /// The number of values in the column, and how many have been read.
     private let count: Int
     private var index = 0
-    /// Of the contents, what has not been read.
+    /// The column's second stream: the unread contents, or the dictionary indices.
     private var second: Range<Int>
     private var last: UInt64 = 0
     private var entries: [Entry] = []
 
-    /// - Parameter ranges: one for each of the coding's streams, inside `bytes`.
+    /// - Parameter ranges: The location in `bytes` of each stream that the encoding uses.
     init?(_ form: ColumnForm, _ coding: ColumnCoding, _ ranges: [Range<Int>], _ bytes: UnsafeRawBufferPointer) {
         self.form = form
         self.coding = coding
@@ -53,10 +53,10 @@ struct ColumnCursor {
         return true
     }
 
-    /// Writes the next value as it lies in a row to `target`.
+    /// Writes the column's next value to `target`, in row image format.
     ///
-    /// - Parameter room: how much may be written.
-    /// - Returns: how much was; nil when there is no further value or not enough room.
+    /// - Parameter room: The capacity of `target` in bytes.
+    /// - Returns: The bytes written; nil if no value is left, or it does not fit.
     @inline(__always)
     mutating func next(
         _ bytes: UnsafePointer<UInt8>, to target: UnsafeMutablePointer<UInt8>, room: Int
@@ -87,7 +87,7 @@ struct ColumnCursor {
             guard number < entries.count else { return nil }
             let entry = entries[number]
             guard entry.length <= room - width else { return nil }
-            // With its length, which lies in front of it.
+            // Copy the dictionary value together with its length prefix.
             target.update(from: bytes + entry.offset - width, count: width + entry.length)
             return width + entry.length
         }

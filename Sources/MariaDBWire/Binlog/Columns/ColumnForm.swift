@@ -1,16 +1,16 @@
-/// How one column's values lie in a row image. The raw values are on the wire between members.
+/// How a column's values are stored in a row image. The raw values are part of the wire format between members.
 struct ColumnForm: Hashable, Sendable {
     enum Kind: UInt8, Sendable {
-        /// `width` bytes, least significant first where it is a number.
+        /// A fixed-width value of `width` bytes, little-endian if it is a number.
         case little = 0
-        /// `width` bytes, most significant first.
+        /// A fixed-width, big-endian value of `width` bytes.
         case big = 1
-        /// A length of `width` bytes, least significant first, and so many bytes.
+        /// A variable-length value with a little-endian length prefix of `width` bytes.
         case variable = 2
     }
 
     var kind: Kind
-    /// In bytes; of the length when the column is variable.
+    /// The size of a value in bytes, or of its length prefix in a variable-length column.
     var width: UInt8
 
     static let lengthWidthMax: UInt8 = 4
@@ -20,7 +20,7 @@ struct ColumnForm: Hashable, Sendable {
         self.width = UInt8(truncatingIfNeeded: width)
     }
 
-    /// Nil for what no sender writes.
+    /// Validates a column format from the wire; nil if no encoder would produce it.
     init?(kind: UInt8, width: UInt8) {
         guard let kind = Kind(rawValue: kind), width > 0 else { return nil }
         if kind == .variable, !(1...ColumnForm.lengthWidthMax).contains(width) { return nil }
@@ -30,8 +30,8 @@ struct ColumnForm: Hashable, Sendable {
 }
 
 extension ColumnForm {
-    /// Takes a column's metadata off the front of `metadata`, as MariaDB's `table_def` reads it (sql/rpl_utility.cc), and tells
-    /// from it and the type how long a value is (`calc_field_size`, sql/log_event_server.cc). Nil when it can't be told.
+    /// Consumes a column's TABLE_MAP metadata like MariaDB's `table_def` (sql/rpl_utility.cc), and derives the size of
+    /// its values (`calc_field_size`, sql/log_event_server.cc). Nil if the size cannot be determined.
     init?(type: UInt8, metadata: inout ArraySlice<UInt8>) {
         switch type {
         case 1, 13: self.init(.little, 1)  // TINY, YEAR
@@ -76,7 +76,7 @@ extension ColumnForm {
         }
     }
 
-    /// Nine decimal digits take four bytes, fewer take what they need.
+    /// The storage size of DECIMAL digits: four bytes for every nine, and up to four for the remainder.
     private static func decimalBytes(_ digits: Int) -> Int {
         digits / 9 * 4 + [0, 1, 1, 2, 2, 3, 3, 4, 4][digits % 9]
     }

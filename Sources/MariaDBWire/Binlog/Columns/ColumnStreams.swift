@@ -1,12 +1,12 @@
 import NIOCore
 
-/// Streams one after the other, in pieces: a stream of some length is a piece of its own, so that a compressor can be told where bytes
-/// of another kind begin.
+/// Concatenates column streams into chunks. A long stream gets its own chunk, so that the compressor knows where a
+/// different kind of data starts.
 struct ColumnStreams {
     static let ownPieceBytesMin = 2_048
 
     private(set) var pieces: [ByteBuffer] = []
-    /// Of each stream.
+    /// The length of each stream in bytes.
     private(set) var lengths: [Int] = []
     private var small = ByteBuffer()
 
@@ -27,7 +27,7 @@ struct ColumnStreams {
 }
 
 extension ByteBuffer {
-    /// What ``ByteCursor/varint()`` reads.
+    /// Writes an unsigned LEB128 integer, as ``ByteCursor/varint()`` reads it.
     mutating func writeVarint(_ value: Int) {
         var rest = UInt32(truncatingIfNeeded: value)
         while rest > 0x7F {

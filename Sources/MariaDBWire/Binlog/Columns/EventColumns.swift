@@ -1,18 +1,18 @@
-/// Bounds and numbers that both ends of a split run of events agree on.
+/// Limits and constants of the columnar encoding, shared by encoder and decoder.
 enum EventColumns {
-    /// Columns of all tables of a group together.
+    /// The limit on the total number of columns, over all tables that are encoded together.
     static let columnsMax = 16_384
-    /// In front of a row event's content: not taken apart; else one more than the index of its table.
+    /// The marker for a rows event that is stored verbatim. Any other marker is the table's index plus one.
     static let asItIs = 0
 
-    /// The table's number, the first six bytes of a TABLE_MAP's and of a row event's content.
+    /// The table id: the first six bytes of the body of a TABLE_MAP or rows event.
     static func tableID(_ content: UnsafeRawBufferPointer) -> UInt64? {
         guard content.count >= 8 else { return nil }
         return content.prefix(6).reversed().reduce(0) { $0 << 8 | UInt64($1) }
     }
 }
 
-/// The heads of row events repeat themselves; what the last of each type said is kept.
+/// Caches the last parsed rows event header of each event type, because consecutive events usually repeat it.
 struct RowImagesCache {
     private var heads: [[UInt8]] = Array(repeating: [], count: RowSection.allCases.count)
     private var images: [RowImages?] = Array(repeating: nil, count: RowSection.allCases.count)

@@ -1,24 +1,24 @@
 import NIOCore
 
-/// Puts together what an ``EventSplitter`` took apart. What it is given may be anything.
+/// Restores the binlog events that an ``EventSplitter`` encoded. It is safe on arbitrary input.
 public final class EventJoiner {
     private var end: UInt32 = 0
     private let streams: ByteBuffer
-    /// What has not been read of the texts.
+    /// The unread part of the stream of ANNOTATE_ROWS statement texts.
     private var texts: Range<Int>
     private var tables: [RestoredTable] = []
 
-    /// - Parameter streams: the pieces of ``EventSplitter/streams()``, one after the other.
-    /// - Returns: nil when they make no sense.
+    /// - Parameter streams: The concatenated chunks of ``EventSplitter/streams()``.
+    /// - Returns: Nil if they are malformed.
     public init?(_ streams: ByteBuffer) {
         self.streams = streams
         texts = 0..<0
         guard streams.withUnsafeReadableBytes(read) else { return nil }
     }
 
-    /// Takes the skeleton of a run of `length` bytes from the front of `input` and appends the run to `output`.
+    /// Restores `length` bytes of events to `output`, consuming their skeleton (headers and non-row data) from `input`.
     ///
-    /// - Returns: false when `input` or the streams do not hold events of that length; `output` is of no use then.
+    /// - Returns: False if `input` or the streams do not hold events of that length. `output` is then invalid.
     public func join(_ length: Int, from input: inout ByteBuffer, to output: inout ByteBuffer) -> Bool {
         var isRight = false
         var taken = 0
@@ -53,7 +53,7 @@ public final class EventJoiner {
             guard columns <= EventColumns.columnsMax + RowLayout.columnsMax else { return false }
             outlines.append(outline)
         }
-        // The streams lie behind the directory, whose end is known only now.
+        // The streams follow the directory, so their offsets are only known once it is parsed.
         let base = cursor.position
         guard plan.position == cursor.left else { return false }
         self.texts = texts.moved(by: base)

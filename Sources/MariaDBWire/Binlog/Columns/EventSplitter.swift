@@ -1,19 +1,19 @@
 import NIOCore
 
-/// Takes runs of binlog events apart by what their bytes are, so that they compress better: what can be computed of an
-/// event is left out as in ``EventTrimming``, the values of rows are collected by table and column, and the texts of statements
-/// (ANNOTATE_ROWS) lie together.
+/// Rearranges binlog events into columnar form, so that they compress better. Derivable fields are omitted as in
+/// ``EventTrimming``, row values are grouped by table and column, and statement texts (ANNOTATE_ROWS) are stored
+/// together.
 ///
-/// What remains in the order of the events is the skeleton: of each event the header, with the log position as the difference to what was
-/// expected; for row events a number that says whether its rows were taken out, and the part that precedes them; for all others
-/// but ANNOTATE_ROWS the content. Rows are restored by the layouts that go with the streams, so a wrong guess about a table
-/// costs bytes and nothing else.
+/// What stays in event order is the skeleton. It has each event's header, with the log position as a delta from the
+/// expected one. A rows event adds a marker for whether its rows were extracted, and the part before the rows. Other
+/// events, except ANNOTATE_ROWS, add their body. The layouts travel with the streams, so a wrong guess about a table
+/// only costs bytes.
 ///
-/// The streams: a directory (varints: length of the texts, number of tables; for each table its columns' forms, a bit for each
-/// ``RowSection`` that it has, and for each of these the length of the null bitmaps, and for each column ``ColumnCoding`` and the
-/// lengths of its streams), then the texts, then all streams in that order.
+/// The streams start with a directory of varints: the length of the texts and the number of tables; per table, its
+/// column formats and a bit for each ``RowSection`` present; per image kind, the length of the null bitmaps; per
+/// column, its ``ColumnCoding`` and stream lengths. The texts follow, then all other streams in that order.
 public final class EventSplitter {
-    /// Where in its file the last event ended.
+    /// The binlog position at which the previous event ended.
     private var end: UInt32 = 0
     private var texts = ByteSink()
     private var tables: [CollectedTable] = []
@@ -21,14 +21,14 @@ public final class EventSplitter {
     private var maps: [UInt64: SeenTableMap] = [:]
     private let recent: RecentLayouts?
 
-    /// - Parameter recent: Tables whose TABLE_MAP came in an earlier group: later fragments of a transaction have none.
+    /// - Parameter recent: The layouts from earlier TABLE_MAP events, which later fragments of a transaction lack.
     public init(recent: RecentLayouts? = nil) { self.recent = recent }
 
     deinit { texts.free() }
 
-    /// Appends the skeleton of `events` to `output`.
+    /// Collects the rows of `events`, and appends their skeleton (headers and non-row data) to `output`.
     ///
-    /// - Returns: false, and nothing is appended, when these are not whole events with right checksums.
+    /// - Returns: False, with nothing appended, unless the events are complete and have valid checksums.
     public func split(_ events: ByteBuffer, to output: inout ByteBuffer) -> Bool {
         events.withUnsafeReadableBytes { bytes in
             guard Self.areWhole(bytes) else { return false }
@@ -42,7 +42,7 @@ public final class EventSplitter {
         }
     }
 
-    /// All that was taken out since it exists, in pieces of bytes of one kind. Call it once, at the end.
+    /// Returns the directory and all collected streams, in chunks of similar data. Call it once, at the end.
     public func streams() -> [ByteBuffer] {
         var directory = ByteBuffer()
         var streams = ColumnStreams()
@@ -125,7 +125,7 @@ public final class EventSplitter {
         maps[id] = SeenTableMap(content: Array(tableMap), table: layout.flatMap(open))
     }
 
-    /// The index of the table of a row event; nil when its rows can't be taken apart.
+    /// The index of a rows event's table; nil if its rows cannot be split into columns.
     private func table(of rows: UnsafeRawBufferPointer) -> Int? {
         guard let id = EventColumns.tableID(rows) else { return nil }
         if let seen = maps[id] { return seen.table }
@@ -143,13 +143,13 @@ public final class EventSplitter {
 }
 
 private struct SeenTableMap {
-    /// Empty when it came in an earlier group.
+    /// The TABLE_MAP event's body; empty if the layout came from the cache of earlier events.
     var content: [UInt8]
     var table: Int?
 }
 
 extension BinlogEventHeader {
-    /// Nil when fewer than 19 bytes are there.
+    /// Parses the event header at `offset`; nil if fewer than 19 bytes remain.
     init?(_ bytes: UnsafeRawBufferPointer, at offset: Int) {
         guard offset >= 0, bytes.count - offset >= Self.bytes else { return nil }
         func read<Value: FixedWidthInteger>(_ place: Int, _: Value.Type) -> Value {

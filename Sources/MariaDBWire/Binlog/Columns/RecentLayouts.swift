@@ -1,7 +1,7 @@
 import Synchronization
 
-/// The layouts of tables whose TABLE_MAP events went by lately. Table numbers are a server's own: what is remembered may be
-/// another server's or outdated, so it is good for guesses only.
+/// Caches the row layouts of recent TABLE_MAP events by table id. Table ids are local to a server, so an entry may be
+/// stale or another server's, and is only a hint.
 public final class RecentLayouts: Sendable {
     private static let tablesMax = 256
     private let layouts = Mutex<[UInt64: RowLayout]>([:])

@@ -1,4 +1,4 @@
-/// The columns of one table, as a receiver puts rows together from them.
+/// Reassembles the rows of one table from its column streams.
 final class RestoredTable {
     let layout: RowLayout
     var heads = RowImagesCache()
@@ -19,9 +19,9 @@ final class RestoredTable {
         }
     }
 
-    /// Fills `rows` with whole rows.
+    /// Fills `rows` with the table's next rows.
     ///
-    /// - Returns: false when the columns don't have just that.
+    /// - Returns: False unless complete rows fill the buffer exactly.
     func fill(
         _ rows: UnsafeMutableRawBufferPointer, _ images: RowImages, _ wanted: [RowSection],
         _ streams: UnsafeRawBufferPointer
@@ -44,9 +44,9 @@ final class RestoredTable {
     }
 }
 
-/// The columns of a table in the rows' images of one kind.
+/// Reassembles a table's row images of one kind from their column streams.
 final class RestoredSection {
-    /// What has not been read of the null bitmaps.
+    /// The unread part of the stream of null bitmaps.
     private var nulls: Range<Int>
     private let columns: UnsafeMutableBufferPointer<ColumnCursor>
 
@@ -61,9 +61,9 @@ final class RestoredSection {
         columns.deallocate()
     }
 
-    /// Writes the next image.
+    /// Writes the next row image to `target`.
     ///
-    /// - Returns: its length; nil when there is none, or not enough room.
+    /// - Returns: Its length; nil if none is left, or it does not fit.
     @inline(__always)
     func next(
         _ present: [Int], _ bytes: UnsafePointer<UInt8>, to target: UnsafeMutablePointer<UInt8>, room: Int

@@ -1,12 +1,11 @@
-/// Which images of a row an event holds. The raw values are on the wire between members.
+/// The kinds of row image in rows events. The raw values are part of the wire format between members.
 enum RowSection: Int, CaseIterable {
     case inserted = 0
     case before = 1
     case after = 2
     case deleted = 3
 
-    /// The sections of an event of this type, in the order in which a row's images follow each other; empty when it holds
-    /// no rows that are taken apart.
+    /// The images that each row has in an event of this type, in order. Empty unless it is a version 1 rows event.
     static func of(_ type: BinlogEventType) -> [RowSection] {
         switch type {
         case .writeRowsV1: [.inserted]
@@ -20,12 +19,12 @@ enum RowSection: Int, CaseIterable {
 /// What precedes the rows in a row event of version 1: table id (6 bytes), flags (2), number of columns, for each image a bitmap
 /// of the columns that it has (`binlog_row_image`).
 struct RowImages {
-    /// Of each image the indices of its columns.
+    /// For each row image, the indices of the columns that it contains.
     private(set) var present: [[Int]]
-    /// Where the rows begin in the event's content.
+    /// The offset of the first row in the event's body.
     private(set) var headBytes: Int
 
-    /// - Parameter content: the event without header and checksum; what follows the head may be missing.
+    /// - Parameter content: The rows event without common header and checksum. The rows themselves may be missing.
     init?(_ content: UnsafeRawBufferPointer, images: Int, columns: Int) {
         var bytes = ByteCursor(content)
         guard bytes.skip(8), bytes.lengthEncoded() == columns else { return nil }
@@ -35,11 +34,11 @@ struct RowImages {
             present.append((0..<columns).filter { bitmap[$0 >> 3] >> UInt8($0 & 7) & 1 != 0 })
         }
         headBytes = bytes.position
-        // A row of no bytes would fit in any number of times.
+        // Reject images without columns: zero-length rows could not be counted.
         guard present.contains(where: { !$0.isEmpty }) else { return nil }
     }
 
-    /// Nil unless `rows` are whole rows and nothing else.
+    /// Counts the rows of a rows event; nil unless `rows` consists of complete rows only.
     func rowCount(in rows: UnsafeRawBufferPointer, _ layout: RowLayout) -> Int? {
         guard let base = rows.baseAddress?.assumingMemoryBound(to: UInt8.self) else { return 0 }
         let end = rows.count
@@ -70,7 +69,7 @@ struct RowImages {
     }
 }
 
-/// An unsigned number of at most seven bytes, least significant first.
+/// Reads an unsigned little-endian integer of at most seven bytes.
 @inline(__always)
 func littleInteger(_ bytes: UnsafePointer<UInt8>, _ width: Int) -> Int {
     var value = 0

@@ -1,13 +1,13 @@
-/// What a TABLE_MAP event says about the rows of its table: how each column lies in a row image.
+/// The storage format of each column in a table's row images, from its TABLE_MAP event.
 struct RowLayout: Hashable, Sendable {
     var columns: [ColumnForm]
 
-    /// More than any table has (MariaDB's limit is 4,096).
+    /// MariaDB's limit on the columns of a table.
     static let columnsMax = 4_096
 
-    /// Reads the content of a TABLE_MAP event, that is without header and checksum: table id (6 bytes), flags (2), database and
-    /// table (each a length byte, the name and a zero), the number of columns, their types, the metadata's length and the
-    /// metadata. Nil when it holds a type whose values can't be told apart.
+    /// Parses the body of a TABLE_MAP event: table id (6 bytes), flags (2), database and table (each a length byte, the
+    /// name and a NUL), column count, column types, metadata length and metadata. Nil if a column type has no known
+    /// value size.
     init?(tableMap content: UnsafeRawBufferPointer) {
         var bytes = ByteCursor(content)
         guard bytes.skip(8), let database = bytes.byte(), bytes.skip(Int(database) + 1), let table = bytes.byte(),
@@ -27,7 +27,7 @@ struct RowLayout: Hashable, Sendable {
     init(columns: [ColumnForm]) { self.columns = columns }
 }
 
-/// Reads a piece of memory from its beginning; whatever is not there is nil.
+/// A bounds-checked sequential reader of raw bytes. Reading past the end returns nil.
 struct ByteCursor {
     private let bytes: UnsafeRawBufferPointer
     private(set) var position = 0
@@ -53,13 +53,13 @@ struct ByteCursor {
         return UnsafeRawBufferPointer(rebasing: bytes[position - count..<position])
     }
 
-    /// At most four bytes, least significant first.
+    /// Reads a little-endian integer of at most four bytes.
     mutating func integer(bytes count: Int) -> Int? {
         guard let taken = take(count) else { return nil }
         return taken.reversed().reduce(0) { $0 << 8 | Int($1) }
     }
 
-    /// MySQL's length-encoded integer, up to three bytes of it: nothing here is longer.
+    /// Reads a MySQL length-encoded integer of up to three bytes, which is enough for column counts and metadata.
     mutating func lengthEncoded() -> Int? {
         guard let first = byte() else { return nil }
         switch first {
@@ -70,7 +70,7 @@ struct ByteCursor {
         }
     }
 
-    /// Seven bits a byte, the lowest first; the last byte's top bit is clear.
+    /// Reads an unsigned LEB128 integer: seven bits per byte, lowest first, with the top bit clear in the last byte.
     mutating func varint() -> Int? {
         var value = 0
         for shift in stride(from: 0, through: 28, by: 7) {

@@ -1,9 +1,9 @@
-/// A run of events that is being restored into memory of just its length.
+/// Writes decoded binlog events into a buffer of exactly their total length.
 struct RunRestoring {
     var skeleton: ByteCursor
     let streams: UnsafeRawBufferPointer
     private let output: UnsafeMutableRawBufferPointer
-    /// Where the open event begins, where the next byte goes, and where the event's content ends.
+    /// Output offsets: the current event's start, the next byte to write, and the end of the event's body.
     private var start = 0
     private var position = 0
     private var contentEnd = 0
@@ -15,15 +15,15 @@ struct RunRestoring {
     }
 
     var left: Int { output.count - position }
-    /// What is missing of the open event's content.
+    /// How many bytes of the current event's body remain to be written.
     var contentBytes: Int { contentEnd - position }
-    /// What of the skeleton may be the open event's.
+    /// The unread input that may belong to the current event. It is not consumed.
     var skeletonAhead: UnsafeRawBufferPointer {
         var ahead = skeleton
         return ahead.take(min(ahead.left, contentBytes)) ?? UnsafeRawBufferPointer(start: nil, count: 0)
     }
 
-    /// An event's header as the skeleton has it; nil when the event does not fit.
+    /// Reads the next encoded event header; nil if the event does not fit in the output.
     mutating func header() -> BinlogEventHeader? {
         guard let bytes = skeleton.take(BinlogEventHeader.bytes), let header = BinlogEventHeader(bytes, at: 0),
             Int(header.length) >= BinlogEventHeader.bytes + BinlogEventHeader.checksumBytes,
@@ -32,7 +32,7 @@ struct RunRestoring {
         return header
     }
 
-    /// - Precondition: ``header()`` gave it, at most the log position was changed.
+    /// Starts an event by writing its header, which must come from ``header()`` with only the log position changed.
     mutating func open(_ header: BinlogEventHeader) {
         start = position
         contentEnd = start + Int(header.length) - BinlogEventHeader.checksumBytes
@@ -56,21 +56,21 @@ struct RunRestoring {
         return true
     }
 
-    /// The open event's content, from the skeleton.
+    /// Copies the rest of the current event's body verbatim from the input.
     mutating func copyContent() -> Bool {
         guard let bytes = skeleton.take(contentBytes) else { return false }
         return copy(bytes)
     }
 
-    /// The room that is left for the open event's content; it counts as written.
+    /// Returns the unwritten part of the current event's body for the caller to fill, and advances past it.
     mutating func contentLeft() -> UnsafeMutableRawBufferPointer {
         defer { position = contentEnd }
         return UnsafeMutableRawBufferPointer(rebasing: output[position..<contentEnd])
     }
 
-    /// Computes the checksum of the open event.
+    /// Appends the current event's checksum.
     ///
-    /// - Precondition: its content is complete.
+    /// - Precondition: The event's body is complete.
     mutating func close() {
         precondition(position == contentEnd, "an event of \(contentEnd - start) bytes ends after \(position - start)")
         var checksum = EventChecksum()

@@ -1,4 +1,4 @@
-/// Hands out where streams lie that follow each other.
+/// Assigns consecutive byte ranges to the streams that a directory lists.
 struct StreamPlan {
     private(set) var position = 0
     private let bytesMax: Int
@@ -16,7 +16,7 @@ extension Range<Int> {
     func moved(by offset: Int) -> Range<Int> { lowerBound + offset..<upperBound + offset }
 }
 
-/// What a directory says of one table.
+/// One table's entry in the directory of column streams.
 struct TableOutline {
     private struct Column {
         var coding: ColumnCoding

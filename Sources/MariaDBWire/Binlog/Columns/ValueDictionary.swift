@@ -8,17 +8,18 @@ import NIOCore
     import Darwin
 #endif
 
-/// The values of a variable column that has few different ones (states, names, cities): each once, and for each row a byte.
+/// Dictionary encoding for a variable-length column with few distinct values (states, cities): each value once, and one
+/// index byte per row.
 struct ValueDictionary {
     static let entriesMax = 256
-    /// How often a value must occur on average.
+    /// The minimum average number of occurrences per value for a dictionary to be used.
     private static let repetitionsMin = 4
 
-    /// Each value behind its length.
+    /// The distinct values, each with a length prefix.
     private(set) var entries = ByteBuffer()
     private(set) var indices = ByteBuffer()
 
-    /// Nil when it would not pay.
+    /// Builds the dictionary; nil if the column has too many distinct values.
     init?(lengths: UnsafeBufferPointer<UInt8>, _ width: Int, contents: UnsafeBufferPointer<UInt8>) {
         let count = lengths.count / width
         guard count >= Self.repetitionsMin, let lengthBase = lengths.baseAddress else { return nil }
@@ -46,12 +47,12 @@ struct ValueDictionary {
     }
 }
 
-/// Finds a value among those before it.
+/// An open-addressing hash table of a column's distinct values.
 private struct ValueTable {
     private static let slots = 1_024
     private let contents: UnsafeBufferPointer<UInt8>
     private(set) var values: [(offset: Int, length: Int)] = []
-    /// One more than the index of the value with such a hash; 0 is free.
+    /// The hash slots. Each holds a value's index plus one, or 0 if it is free.
     private var places = [UInt16](repeating: 0, count: slots)
 
     init(_ contents: UnsafeBufferPointer<UInt8>) {
@@ -59,7 +60,7 @@ private struct ValueTable {
         values.reserveCapacity(ValueDictionary.entriesMax)
     }
 
-    /// Nil when it would be one too many.
+    /// The dictionary index of a value, which is added if new; nil if the dictionary is full.
     mutating func index(_ offset: Int, _ length: Int) -> UInt8? {
         var slot = hash(offset, length)
         while places[slot] != 0 {
@@ -80,7 +81,7 @@ private struct ValueTable {
         return memcmp(base + one, base + other, length) == 0
     }
 
-    /// Of the length and at most 16 bytes from either end.
+    /// Hashes a value's length and at most 16 bytes from either end.
     private func hash(_ offset: Int, _ length: Int) -> Int {
         var hash = UInt64(truncatingIfNeeded: length) &* 0x9E37_79B9_7F4A_7C15
         func mix(_ range: Range<Int>) {

@@ -45,7 +45,7 @@ public struct LoggedColumn: Hashable, Sendable {
         case 19: kind = .time
         case 15, 249...252, 255: kind = .string
         case 247, 248, 254: kind = first == 247 ? .enumeration : first == 248 ? .set : .string
-        // The event does not say how long such values are.
+        // The TABLE_MAP event does not give the size of old-format temporal values.
         case 7, 11, 12: throw BinlogDecodingError("a time column has the format of MariaDB 10.0 or earlier")
         case 140, 141: throw BinlogDecodingError("a column is COMPRESSED")
         default: throw BinlogDecodingError("a column has the unknown type \(type)")
@@ -57,14 +57,14 @@ public struct LoggedColumn: Hashable, Sendable {
         (precision, scale) = kind == .decimal ? (first, second) : (0, first)
     }
 
-    /// Takes one value's bytes off `row`; nil when they are not all there.
+    /// Consumes one value's bytes from `row`; nil if it is truncated.
     func readBytes(from row: inout ByteBuffer) -> ByteBuffer? {
         guard let head = row.readSlice(length: Int(form.width)) else { return nil }
         guard form.kind == .variable else { return head }
         return row.readSlice(length: Int(Self.bigEndian(head.readableBytesView.reversed())))
     }
 
-    /// - Parameter field: as ``readBytes(from:)`` returned it.
+    /// Decodes a column value from the bytes that ``readBytes(from:)`` returned.
     func value(of field: ByteBuffer) -> LoggedValue {
         let bytes = field.getBytes(at: field.readerIndex, length: field.readableBytes) ?? []
         var little: UInt64 { Self.bigEndian(bytes.reversed()) }
@@ -86,8 +86,8 @@ public struct LoggedColumn: Hashable, Sendable {
         }
     }
 
-    /// Groups of nine digits in four bytes; the first bit is set for a positive number, and a negative one is inverted
-    /// (strings/decimal.c, bin2decimal).
+    /// Decodes a DECIMAL: groups of nine digits in four bytes. The first bit is set for a positive number, and a
+    /// negative one is inverted (strings/decimal.c, bin2decimal).
     private func decimal(_ bytes: [UInt8]) -> String {
         let isNegative = (bytes.first ?? 0) & 0x80 == 0
         var rest = bytes.enumerated().map { ($0 == 0 ? $1 ^ 0x80 : $1) ^ (isNegative ? 0xFF : 0) }[...]
@@ -106,7 +106,8 @@ public struct LoggedColumn: Hashable, Sendable {
         return (isNegative ? "-" : "") + (whole.isEmpty ? "0" : String(whole)) + (scale > 0 ? "." + fraction : "")
     }
 
-    /// One signed number with an offset: hours (10 bits), minutes (6), seconds (6), then the fraction's bytes.
+    /// Decodes a TIME2, a signed number with an offset: hours (10 bits), minutes (6), seconds (6), then fractional
+    /// seconds.
     private func time(_ bytes: [UInt8]) -> String {
         let fractionBits = 8 * (bytes.count - 3)
         let signed = Int64(Self.bigEndian(bytes)) - (0x80_0000 << fractionBits)
@@ -115,7 +116,8 @@ public struct LoggedColumn: Hashable, Sendable {
             + fraction(signed.magnitude - whole << fractionBits)
     }
 
-    /// A sign bit, year * 13 + month (17 bits), day (5), hour (5), minute (6), second (6), then the fraction's bytes.
+    /// Decodes a DATETIME2: a sign bit, year * 13 + month (17 bits), day (5), hour (5), minute (6), second (6), then
+    /// fractional seconds.
     private func datetime(_ bytes: [UInt8]) -> String {
         let whole = Self.bigEndian(bytes.prefix(5))
         let months = whole >> 22 & 0x1FFFF
@@ -141,7 +143,7 @@ public struct LoggedColumn: Hashable, Sendable {
             + clock(seconds / 3_600 % 24, seconds / 60 % 60, seconds % 60)
     }
 
-    /// Each byte of a fraction holds two digits.
+    /// Formats fractional seconds, which are stored with two digits per byte.
     private func fraction(_ value: UInt64) -> String {
         scale == 0 ? "" : "." + Self.padded(value, (scale + 1) / 2 * 2).prefix(scale)
     }

@@ -7,9 +7,9 @@ import NIOCore
 public struct LoggedTransaction: Sendable {
     /// Nil for an event outside any transaction.
     public private(set) var gtid: GTID?
-    /// When it was written, in UTC.
+    /// When the transaction was logged, in UTC.
     public private(set) var time = ""
-    /// In the order in which they happened.
+    /// The changed rows, in binlog order.
     public private(set) var changes: [RowChange] = []
     /// DDL, and whatever else was logged as text. Statements that change no data are not among them.
     public private(set) var statements: [String] = []
@@ -20,7 +20,7 @@ public struct LoggedTransaction: Sendable {
     private var isStandalone = false
     private var hasEnded = false
 
-    /// - Parameter events: as ``TransactionSplitter`` returns them.
+    /// - Parameter events: One transaction's events, as ``TransactionSplitter`` returns them.
     public init(_ events: ByteBuffer) {
         var rest = events
         do throws(BinlogDecodingError) {

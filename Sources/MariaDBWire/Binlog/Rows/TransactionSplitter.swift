@@ -12,7 +12,7 @@ public struct BinlogDecodingError: Error, Hashable, CustomStringConvertible {
 /// Only events that describe the file are dropped. An incomplete transaction, or an event outside any transaction, is
 /// returned too, and ``LoggedTransaction`` reports it.
 public struct TransactionSplitter: Sendable {
-    /// Of a larger transaction only the leading events are kept.
+    /// A transaction larger than this is truncated to its leading events.
     public static let transactionBytesMax = 256 << 20
     private static let eventBytesMax = 1 << 30
 
