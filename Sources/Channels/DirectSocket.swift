@@ -140,10 +140,7 @@ public final class DirectSocket: ChannelOutboundHandler {
         let done = context.eventLoop.makePromise(of: Void.self)
         done.futureResult.assumeIsolated().whenComplete { [self] result in
             queued -= 1
-            switch result {
-            case .success: write.promise?.succeed()
-            case .failure(let error): write.promise?.fail(error)
-            }
+            write.promise?.completeWith(result)
         }
         context.write(wrapOutboundOut(write.bytes), promise: done)
     }

@@ -5,13 +5,13 @@ enum Keyword: UInt8, Sendable {
     case create, alter, drop, rename
     case begin, start, commit, rollback, savepoint, release, xa
     case set, use, show, describe, explain, call, `do`, kill, help
-    case prepare, execute, deallocate, lock, unlock, handler, get, flush, analyze, optimize, check, change
+    case prepare, execute, deallocate, lock, unlock, handler, flush
 
     // Keywords and variable names inside a statement.
-    case `for`, into, procedure, next, previous, returning, foundRowsHint, temporary, transaction, read, only, write
-    case session, global, local, names, role, password, statement, isolation, level, character, `default`
-    case query, connection, hard, soft, id, warnings, errors, snapshot, consistent, work, sequenceValue
-    case `open`, timestamp, randomSeed, sessionTrack, namedLock, autocommit, readOnlyMode
+    case `for`, into, procedure, next, previous, returning, foundRowsHint, temporary, transaction, read, only
+    case session, global, role, password, statement, `default`
+    case query, connection, hard, soft, warnings, errors, sequenceValue
+    case timestamp, randomSeed, sessionTrack, namedLock, autocommit, readOnlyMode
     /// A schema whose tables differ from server to server.
     case systemSchema
 
@@ -42,35 +42,28 @@ enum Keyword: UInt8, Sendable {
         (WordKey("EXPLAIN"), .explain), (WordKey("CALL"), .call), (WordKey("DO"), .do), (WordKey("KILL"), .kill),
         (WordKey("HELP"), .help), (WordKey("PREPARE"), .prepare), (WordKey("EXECUTE"), .execute),
         (WordKey("DEALLOCATE"), .deallocate), (WordKey("LOCK"), .lock), (WordKey("UNLOCK"), .unlock),
-        (WordKey("HANDLER"), .handler), (WordKey("GET"), .get), (WordKey("FLUSH"), .flush),
-        (WordKey("ANALYZE"), .analyze), (WordKey("OPTIMIZE"), .optimize), (WordKey("CHECK"), .check),
-        (WordKey("CHANGE"), .change),
+        (WordKey("HANDLER"), .handler), (WordKey("FLUSH"), .flush),
     ]
 
     private static let parts: [(WordKey, Keyword)] = [
-        (WordKey("FOR"), .for), (WordKey("INTO"), .into), (WordKey("PROCEDURE"), .procedure),
-        (WordKey("NEXT"), .next), (WordKey("PREVIOUS"), .previous), (WordKey("RETURNING"), .returning),
+        (WordKey("FOR"), .for), (WordKey("INTO"), .into), (WordKey("PROCEDURE"), .procedure), (WordKey("NEXT"), .next),
+        (WordKey("PREVIOUS"), .previous), (WordKey("RETURNING"), .returning),
         (WordKey("SQL_CALC_FOUND_ROWS"), .foundRowsHint), (WordKey("TEMPORARY"), .temporary),
         (WordKey("TRANSACTION"), .transaction), (WordKey("READ"), .read), (WordKey("ONLY"), .only),
-        (WordKey("WRITE"), .write), (WordKey("SESSION"), .session), (WordKey("GLOBAL"), .global),
-        (WordKey("LOCAL"), .local), (WordKey("NAMES"), .names), (WordKey("ROLE"), .role),
-        (WordKey("PASSWORD"), .password), (WordKey("STATEMENT"), .statement), (WordKey("ISOLATION"), .isolation),
-        (WordKey("LEVEL"), .level), (WordKey("CHARACTER"), .character), (WordKey("CHARSET"), .character),
-        (WordKey("DEFAULT"), .default), (WordKey("QUERY"), .query), (WordKey("CONNECTION"), .connection),
-        (WordKey("HARD"), .hard), (WordKey("SOFT"), .soft), (WordKey("ID"), .id), (WordKey("WARNINGS"), .warnings),
-        (WordKey("ERRORS"), .errors), (WordKey("SNAPSHOT"), .snapshot),
-        (WordKey("CONSISTENT"), .consistent), (WordKey("WORK"), .work), (WordKey("NEXTVAL"), .sequenceValue),
-        (WordKey("CURRVAL"), .sequenceValue), (WordKey("LASTVAL"), .sequenceValue),
-        (WordKey("SETVAL"), .sequenceValue),
-        (WordKey("OPEN"), .open), (WordKey("TIMESTAMP"), .timestamp),
+        (WordKey("SESSION"), .session), (WordKey("GLOBAL"), .global), (WordKey("ROLE"), .role),
+        (WordKey("PASSWORD"), .password), (WordKey("STATEMENT"), .statement), (WordKey("DEFAULT"), .default),
+        (WordKey("QUERY"), .query), (WordKey("CONNECTION"), .connection), (WordKey("HARD"), .hard),
+        (WordKey("SOFT"), .soft), (WordKey("WARNINGS"), .warnings), (WordKey("ERRORS"), .errors),
+        (WordKey("NEXTVAL"), .sequenceValue), (WordKey("CURRVAL"), .sequenceValue),
+        (WordKey("LASTVAL"), .sequenceValue), (WordKey("SETVAL"), .sequenceValue), (WordKey("TIMESTAMP"), .timestamp),
         (WordKey("RAND_SEED1"), .randomSeed), (WordKey("RAND_SEED2"), .randomSeed),
-        (WordKey("SESSION_TRACK_SYSTEM_VARIABLES"), .sessionTrack),
-        (WordKey("SESSION_TRACK_SCHEMA"), .sessionTrack), (WordKey("SESSION_TRACK_STATE_CHANGE"), .sessionTrack),
-        (WordKey("SESSION_TRACK_TRANSACTION_INFO"), .sessionTrack),
-        (WordKey("GET_LOCK"), .namedLock), (WordKey("AUTOCOMMIT"), .autocommit),
-        (WordKey("TX_READ_ONLY"), .readOnlyMode), (WordKey("TRANSACTION_READ_ONLY"), .readOnlyMode),
-        (WordKey("INFORMATION_SCHEMA"), .systemSchema), (WordKey("PERFORMANCE_SCHEMA"), .systemSchema),
-        (WordKey("MYSQL"), .systemSchema), (WordKey("SYS"), .systemSchema), (WordKey("PROCESSLIST"), .systemSchema),
+        (WordKey("SESSION_TRACK_SYSTEM_VARIABLES"), .sessionTrack), (WordKey("SESSION_TRACK_SCHEMA"), .sessionTrack),
+        (WordKey("SESSION_TRACK_STATE_CHANGE"), .sessionTrack),
+        (WordKey("SESSION_TRACK_TRANSACTION_INFO"), .sessionTrack), (WordKey("GET_LOCK"), .namedLock),
+        (WordKey("AUTOCOMMIT"), .autocommit), (WordKey("TX_READ_ONLY"), .readOnlyMode),
+        (WordKey("TRANSACTION_READ_ONLY"), .readOnlyMode), (WordKey("INFORMATION_SCHEMA"), .systemSchema),
+        (WordKey("PERFORMANCE_SCHEMA"), .systemSchema), (WordKey("MYSQL"), .systemSchema),
+        (WordKey("SYS"), .systemSchema), (WordKey("PROCESSLIST"), .systemSchema),
         (WordKey("WARNING_COUNT"), .lastStatementFunction), (WordKey("ERROR_COUNT"), .lastStatementFunction),
         (WordKey("FOUND_ROWS"), .foundRows), (WordKey("ROW_COUNT"), .lastStatementFunction),
         (WordKey("LAST_INSERT_ID"), .lastInsertID), (WordKey("IDENTITY"), .lastInsertID),

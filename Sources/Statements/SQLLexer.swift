@@ -58,7 +58,7 @@ struct SQLLexer {
     }
 
     private mutating func skipLine() {
-        while let byte = peek(), byte != 0x0A { _ = byte; position += 1 }
+        while let byte = peek(), byte != 0x0A { position += 1 }
     }
 
     private mutating func skipComment() -> SQLToken? {

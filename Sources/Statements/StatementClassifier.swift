@@ -3,9 +3,9 @@
 /// the result stricter.
 public struct StatementClassifier {
     private var scanner: SQLLexer
-    private let bytes: UnsafeRawBufferPointer
+    let bytes: UnsafeRawBufferPointer
     /// The previous token, to recognise `name(` as a function call.
-    private var last: (kind: SQLToken.Kind, keyword: Keyword?)?
+    var last: (kind: SQLToken.Kind, keyword: Keyword?)?
 
     public static func summarize(_ bytes: UnsafeRawBufferPointer, dialect: SQLDialect) -> StatementSummary {
         var classifier = StatementClassifier(bytes, dialect: dialect)
@@ -32,12 +32,8 @@ public struct StatementClassifier {
             summary.hasOwnSettings = summary.hasOwnSettings || another.hasOwnSettings
             summary.syncsReads = summary.syncsReads == true || another.syncsReads == true ? true : nil
             summary.mayMakeTables = summary.mayMakeTables || another.mayMakeTables
-            switch (summary.verb, another.verb) {
-            case (.select, .select): break
             // In a multi-statement command, the effects of the individual statements cannot be tracked.
-            default: summary.verb = .other
-            }
-            if summary.verb == .other { summary.route = max(summary.route, .anywhere) }
+            if summary.verb != .select || another.verb != .select { summary.verb = .other }
         }
         if !summary.isSingle, summary.route == .asBefore || summary.verb == .other { summary.route = .leader }
         return summary
@@ -46,7 +42,7 @@ public struct StatementClassifier {
     private var endedBySemicolon = false
 
     /// The next token of this statement; nil at its end.
-    private mutating func advance() -> (token: SQLToken, keyword: Keyword?)? {
+    mutating func advance() -> (token: SQLToken, keyword: Keyword?)? {
         guard let token = scanner.next() else {
             endedBySemicolon = false
             return nil
@@ -59,7 +55,7 @@ public struct StatementClassifier {
         return (token, keyword)
     }
 
-    private mutating func statement() -> StatementSummary? {
+    mutating func statement() -> StatementSummary? {
         last = nil
         var first = advance()
         while first == nil, endedBySemicolon { first = advance() }
@@ -107,13 +103,13 @@ public struct StatementClassifier {
     }
 
     /// Consumes the rest of the statement, adding the effects that can occur in any kind of statement.
-    private mutating func rest(_ start: StatementSummary) -> StatementSummary {
+    mutating func rest(_ start: StatementSummary) -> StatementSummary {
         var summary = start
         while let (token, keyword) = advance() { note(token, keyword, &summary) }
         return summary
     }
 
-    private mutating func note(_ token: SQLToken, _ keyword: Keyword?, _ summary: inout StatementSummary) {
+    mutating func note(_ token: SQLToken, _ keyword: Keyword?, _ summary: inout StatementSummary) {
         switch token.kind {
         case .userVariable: summary.effects.insert(.userVariables)
         case .executableComment, .broken: summary.effects.insert(.opaque)
@@ -174,7 +170,7 @@ public struct StatementClassifier {
     }
 
     /// A parenthesis after a name is a call of a function, and only those that are known to be pure may run on a replica.
-    private func routeOfCall() -> StatementRoute {
+    func routeOfCall() -> StatementRoute {
         guard let last else { return .replica }
         switch last.kind {
         case .quotedName: return .leader
@@ -189,7 +185,7 @@ public struct StatementClassifier {
         }
     }
 
-    private func keywordOfVariable(_ token: SQLToken) -> Keyword? {
+    func keywordOfVariable(_ token: SQLToken) -> Keyword? {
         let name = bytes[token.range].dropFirst(2)
         return Keyword.of(name.lastIndex(of: UInt8(ascii: ".")).map { name[($0 + 1)...] } ?? name)
     }
@@ -275,138 +271,5 @@ public struct StatementClassifier {
             }
         }
         return summary
-    }
-}
-
-extension StatementClassifier {
-    /// Classifies `SET …` by the variables that it assigns, and extracts the proxy's own `@wolfscale_…` settings.
-    fileprivate mutating func setStatement() -> StatementSummary {
-        var summary = StatementSummary(verb: .set, route: .anywhere)
-        var isFirst = true
-        var onlyOurs = true
-        var awaited: WritableKeyPath<StatementSummary, String?>?
-        var depth = 0
-        while let (token, keyword) = advance() {
-            switch token.kind {
-            case .word where isFirst && keyword == .transaction: summary.effects.insert(.nextTransaction)
-            case .word where isFirst && keyword == .statement: return statementWithSettings()
-            case .word where isFirst && keyword == .password:
-                return rest(StatementSummary(verb: .atomicWrite, route: .leader, effects: .writes))
-            case .word where isFirst && (keyword == .role || keyword == .default || matches(token, "PATH")):
-                summary.effects.formUnion([.leaderOnly, .untold])
-            case .word where last?.keyword == .session && matches(token, "AUTHORIZATION"):
-                summary.effects.insert(.changesAccount)
-            case .word where keyword == .global: summary.effects.insert(.writes)
-            case .word where keyword == .timestamp || keyword == .randomSeed:
-                summary.effects.formUnion([.leaderOnly, .untold])
-            case .word where keyword == .sessionTrack: summary.effects.insert(.tracking)
-            case .systemVariable:
-                noteAssigned(token, &summary)
-                let isTarget = last == nil || last?.kind == .symbol(UInt8(ascii: ","))
-                if isTarget, depth == 0, isUntracked(token) { summary.effects.insert(.unreported) }
-            case .symbol(UInt8(ascii: "(")):
-                depth += 1
-                if routeOfCall() > .anywhere { summary.effects.insert(.opaque) }
-            // A subquery may call stored functions through a view or a table.
-            case .word where depth > 0 && keyword == .beforeParenthesis && matches(token, "FROM"):
-                summary.effects.insert(.opaque)
-            case .symbol(UInt8(ascii: ")")): depth -= 1
-            case .symbol(UInt8(ascii: ",")) where depth == 0: awaited = nil
-            default: break
-            }
-            if token.kind == .userVariable, let path = Self.ownVariable(bytes[token.range]), depth == 0 {
-                awaited = path
-            } else if case .symbol(let sign) = token.kind, "=:,".utf8.contains(sign) {
-            } else if let path = awaited {
-                if case .string = token.kind {
-                    summary[keyPath: path] = unquoted(token)
-                } else if token.kind == .word {
-                    summary[keyPath: path] = String(decoding: bytes[token.range], as: UTF8.self)
-                } else {
-                    onlyOurs = false
-                }
-                awaited = nil
-            } else {
-                onlyOurs = false
-                note(token, keyword, &summary)
-            }
-            last = (token.kind, keyword)
-            isFirst = false
-        }
-        if onlyOurs, summary.consistency != nil || summary.after != nil { summary.verb = .proxySetting }
-        let atLeader: StatementEffects = [
-            .writes, .userVariables, .nextTransaction, .opaque, .untold, .unreported, .tracking,
-        ]
-        if !summary.effects.isDisjoint(with: atLeader) { summary.route = .leader }
-        return summary
-    }
-
-    private func matches(_ token: SQLToken, _ word: StaticString) -> Bool {
-        WordKey(bytes[token.range]) == WordKey(word)
-    }
-
-    /// Classifies `SET STATEMENT name = value, … FOR …`, which is routed like the statement after FOR.
-    private mutating func statementWithSettings() -> StatementSummary {
-        var settings = StatementSummary(verb: .other, route: .replica)
-        var previousWord = ""
-        while let (token, keyword) = advance() {
-            if keyword == .for {
-                guard var summary = statement() else { break }
-                summary.route = max(summary.route, settings.route)
-                summary.effects.formUnion(settings.effects)
-                summary.hasOwnSettings = true
-                summary.syncsReads = summary.syncsReads ?? settings.syncsReads
-                return summary
-            }
-            if token.kind == .word || token.kind == .number {
-                let word = String(decoding: bytes[token.range], as: UTF8.self).lowercased()
-                settings.syncsReads = SyncWait.syncsReads(variable: previousWord, value: word) ?? settings.syncsReads
-                previousWord = word
-            }
-            // Changing tx_read_only must not reach a replica. Complex values go to the leader too; drivers never send
-            // them.
-            let isPlain =
-                switch token.kind {
-                case .word: keyword != .readOnlyMode && keyword != .select
-                case .string, .number, .symbol: token.kind != .symbol(UInt8(ascii: "("))
-                case .quotedName, .userVariable, .systemVariable, .executableComment, .broken: false
-                }
-            if !isPlain { settings.route = .leader }
-            note(token, keyword, &settings)
-        }
-        return StatementSummary(verb: .other, route: .leader, effects: [.opaque, .writes])
-    }
-
-    /// Whether the assignment is `SET @@name = …`, whose new value the server does not report. It does report `SET name
-    /// = …` and `SET @@session.name = …`.
-    private func isUntracked(_ token: SQLToken) -> Bool {
-        let name = bytes[token.range].dropFirst(2)
-        // Autocommit is known anyway, from the status flags of each response.
-        return !name.contains(UInt8(ascii: ".")) && Keyword.of(name) != .autocommit
-    }
-
-    /// Records the effects of assigning a system variable, as in `@@session.timestamp = …`.
-    private func noteAssigned(_ token: SQLToken, _ summary: inout StatementSummary) {
-        switch keywordOfVariable(token) {
-        case .timestamp, .randomSeed: summary.effects.formUnion([.leaderOnly, .untold])
-        case .sessionTrack: summary.effects.insert(.tracking)
-        default: break
-        }
-        let name = bytes[token.range].dropFirst(2)
-        if name.count > 6, Keyword.of(name.prefix(6)) == .global { summary.effects.insert(.writes) }
-    }
-
-    private static func ownVariable(_ name: Slice<UnsafeRawBufferPointer>) -> WritableKeyPath<
-        StatementSummary, String?
-    >? {
-        switch String(decoding: name, as: UTF8.self).lowercased() {
-        case "@wolfscale_consistency": \.consistency
-        case "@wolfscale_after": \.after
-        default: nil
-        }
-    }
-
-    private func unquoted(_ token: SQLToken) -> String {
-        String(decoding: bytes[(token.range.lowerBound + 1)..<(token.range.upperBound - 1)], as: UTF8.self)
     }
 }

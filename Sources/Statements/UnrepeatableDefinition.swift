@@ -17,15 +17,7 @@ public struct UnrepeatableDefinition: Equatable, Sendable {
     /// Nil for nearly every statement. A computed DEFAULT counts as non-deterministic without further analysis, because
     /// it may depend on session or host variables.
     public init?(_ text: String, dialect: SQLDialect = []) {
-        var text = text
-        guard let found = text.withUTF8({ Self.find(UnsafeRawBufferPointer($0), dialect) }) else { return nil }
-        self = found
-    }
-
-    private init(schema: String?, table: String) { (self.schema, self.table) = (schema, table) }
-
-    private static func find(_ bytes: UnsafeRawBufferPointer, _ dialect: SQLDialect) -> UnrepeatableDefinition? {
-        var lexer = SQLLexer(bytes, dialect: dialect)
+        var lexer = SQLScanner(Array(text.utf8), dialect: dialect)
         func next() -> SQLToken? {
             var token = lexer.next()
             while token?.kind == .executableComment { token = lexer.next() }
@@ -33,13 +25,11 @@ public struct UnrepeatableDefinition: Equatable, Sendable {
         }
         func word(_ token: SQLToken?) -> String? {
             guard let token, token.kind == .word else { return nil }
-            return String(decoding: bytes[token.range], as: UTF8.self).lowercased()
+            return lexer.text(of: token).lowercased()
         }
         func name(_ token: SQLToken?) -> String? {
-            guard let token else { return nil }
-            let text = String(decoding: bytes[token.range], as: UTF8.self)
-            guard token.kind == .quotedName, let quote = text.first else { return token.kind == .word ? text : nil }
-            return String(text.dropFirst().dropLast()).replacing("\(quote)\(quote)", with: "\(quote)")
+            guard let token, token.kind == .word || token.kind == .quotedName else { return nil }
+            return lexer.text(of: token)
         }
 
         var token = next()
@@ -62,11 +52,11 @@ public struct UnrepeatableDefinition: Equatable, Sendable {
             token = next()
         }
         guard let first = name(token) else { return nil }
-        var found = UnrepeatableDefinition(schema: nil, table: first)
+        table = first
         token = next()
         if token?.kind == .symbol(UInt8(ascii: ".")) {
             guard let table = name(next()) else { return nil }
-            found = UnrepeatableDefinition(schema: first, table: table)
+            (schema, self.table) = (first, table)
             token = next()
         }
         while let present = token {
@@ -81,20 +71,20 @@ public struct UnrepeatableDefinition: Equatable, Sendable {
                     continue
                 }
                 token = next()
-                let isCall = token?.kind == .symbol(UInt8(ascii: "(")) && !repeatable.contains(value)
-                if isCall || names.contains(value) { isUnrepeatable = true }
+                let isCall = token?.kind == .symbol(UInt8(ascii: "(")) && !Self.repeatable.contains(value)
+                if isCall || Self.names.contains(value) { isUnrepeatable = true }
             case "rename":
                 // Follow a rename of the table, but not of a column or an index.
                 if ["to", "as"].contains(word(token)) { token = next() }
                 guard let first = name(token), !["column", "index", "key"].contains(word(token)) else { continue }
-                found = UnrepeatableDefinition(schema: found.schema, table: first)
+                table = first
                 token = next()
                 if token?.kind == .symbol(UInt8(ascii: ".")), let table = name(next()) {
-                    found = UnrepeatableDefinition(schema: first, table: table)
+                    (schema, self.table) = (first, table)
                 }
             default: continue
             }
         }
-        return isUnrepeatable ? found : nil
+        guard isUnrepeatable else { return nil }
     }
 }

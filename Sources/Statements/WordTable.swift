@@ -16,17 +16,11 @@ struct WordKey: Hashable {
     }
 
     init(_ word: StaticString) {
-        precondition(word.utf8CodeUnitCount <= Self.bytesMax, "\(word) is too long for a keyword")
-        var index = 0
-        word.withUTF8Buffer { bytes in
-            for byte in bytes {
-                parts[index >> 3] |= UInt64(byte) << UInt64((index & 7) * 8)
-                index += 1
-            }
+        guard let key = word.withUTF8Buffer({ WordKey($0) }) else {
+            preconditionFailure("\(word) is too long for a keyword")
         }
+        self = key
     }
-
-    static func == (one: WordKey, other: WordKey) -> Bool { one.parts == other.parts }
 
     var bucket: Int {
         var mixed = parts[0] &* 0x9E37_79B9_7F4A_7C15

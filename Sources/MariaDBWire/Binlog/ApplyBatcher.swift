@@ -56,8 +56,10 @@ public struct ApplyBatcher {
         if pending.count == 1 {
             send(first.events)
         } else {
-            var batch = Self.gtidEvent(last.transaction.gtid, replacing: first.transaction.gtidHeader)
-            batch.reserveCapacity(pendingBytes)
+            var batch = ByteBufferAllocator().buffer(capacity: pendingBytes)
+            // The GTID event has no commit id and forbids parallel apply: consecutive batches often change the same rows.
+            let gtid = GTIDEvent.body(last.transaction.gtid, flags: .transactional)
+            batch.writeEvent(first.transaction.gtidHeader, body: gtid)
             for (transaction, _) in pending { batch.writeImmutableBuffer(transaction.changes) }
             batch.writeImmutableBuffer(last.transaction.xidEvent)
             send(batch)
@@ -72,21 +74,5 @@ public struct ApplyBatcher {
         return last.domain == next.gtid.domain && last.server == next.gtid.server
             && pending.count < limits.transactionsMax && pendingRows + next.rowCount <= limits.rowsMax
             && pendingBytes + bytes <= limits.bytesMax
-    }
-
-    /// Builds a batch's GTID event. It has no commit id and forbids parallel apply, as consecutive batches often change
-    /// the same rows.
-    private static func gtidEvent(_ gtid: GTID, replacing original: BinlogEventHeader) -> ByteBuffer {
-        var body = ByteBuffer()
-        body.writeMultipleIntegers(
-            gtid.sequence, gtid.domain, GTIDEvent.Flags.transactional.rawValue, endianness: .little)
-        body.writeRepeatingByte(0, count: 6)
-        var header = original
-        header.length = UInt32(BinlogEventHeader.bytes + body.readableBytes + BinlogEventHeader.checksumBytes)
-        var event = ByteBuffer()
-        header.write(to: &event)
-        event.writeImmutableBuffer(body)
-        event.writeInteger(EventChecksum.of(event), endianness: .little)
-        return event
     }
 }

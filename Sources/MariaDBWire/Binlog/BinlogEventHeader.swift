@@ -26,7 +26,7 @@ public struct BinlogEventHeader: Hashable, Sendable {
     public var flags: UInt16
 
     public init(
-        timestamp: UInt32 = 0, type: BinlogEventType, serverID: UInt32, length: UInt32, logPosition: UInt32,
+        timestamp: UInt32 = 0, type: BinlogEventType, serverID: UInt32, length: UInt32 = 0, logPosition: UInt32,
         flags: UInt16
     ) {
         self.timestamp = timestamp
@@ -39,16 +39,22 @@ public struct BinlogEventHeader: Hashable, Sendable {
 
     /// Reads the header at `index` without moving the reader index; nil when fewer than 19 bytes are there.
     public init?(_ buffer: ByteBuffer, at index: Int) {
-        guard
-            let (timestamp, type, serverID, length, logPosition, flags) = buffer.getMultipleIntegers(
-                at: index, endianness: .little, as: (UInt32, UInt8, UInt32, UInt32, UInt32, UInt16).self)
-        else { return nil }
-        self.timestamp = timestamp
-        self.type = BinlogEventType(rawValue: type)
-        self.serverID = serverID
-        self.length = length
-        self.logPosition = logPosition
-        self.flags = flags
+        guard let header = buffer.withUnsafeReadableBytes({ Self($0, at: index - buffer.readerIndex) }) else {
+            return nil
+        }
+        self = header
+    }
+
+    /// Parses the event header at `offset`; nil if fewer than 19 bytes remain.
+    init?(_ bytes: UnsafeRawBufferPointer, at offset: Int) {
+        guard offset >= 0, bytes.count - offset >= Self.bytes else { return nil }
+        func read<Value: FixedWidthInteger>(_ place: Int, _: Value.Type) -> Value {
+            Value(littleEndian: bytes.loadUnaligned(fromByteOffset: offset + place, as: Value.self))
+        }
+        self.init(
+            timestamp: read(0, UInt32.self), type: BinlogEventType(rawValue: bytes[offset + 4]),
+            serverID: read(5, UInt32.self), length: read(9, UInt32.self), logPosition: read(13, UInt32.self),
+            flags: read(17, UInt16.self))
     }
 
     public var isArtificial: Bool { flags & Self.artificialFlag != 0 }

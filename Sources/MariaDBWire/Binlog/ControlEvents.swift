@@ -25,7 +25,6 @@ struct RotateEvent: Equatable {
 ///     57 post-header lengths, one byte a type from 1 on
 ///     n-1 checksum algorithm u8; its own CRC32 trailer follows, whatever the algorithm
 struct FormatDescription: Equatable {
-    static let createdOffset = BinlogEventHeader.bytes + 52
     static let bodyBytesMin = 57 + 1
 
     var serverVersion: String
@@ -62,9 +61,11 @@ struct QueryEvent {
     var error: UInt16
     /// The statement's `sql_mode`, as MariaDB's bit mask.
     var sqlMode: UInt64
-    var text: String
-    /// The offset of the SQL text in the event.
-    var textIndex: Int
+    /// The SQL text in its original character set, indexed like the event's buffer.
+    var textBytes: ByteBufferView
+
+    var text: String { String(decoding: textBytes, as: UTF8.self) }
+    var words: SQLWords { SQLWords(textBytes, sqlMode: sqlMode) }
 
     /// Whether a QUERY event is the COMMIT or ROLLBACK that ends a transaction on non-transactional tables. Such an
     /// event is short, and its text follows a NUL (sql/log_event.cc, Query_log_event::peek_is_commit_rollback).
@@ -72,7 +73,7 @@ struct QueryEvent {
     /// - Parameter event: The whole event, including header and checksum.
     static func isCommitOrRollback(_ event: ByteBufferView) -> Bool {
         let text = event.dropLast(BinlogEventHeader.checksumBytes)
-        return text.hasSuffix("\0COMMIT") || text.hasSuffix("\0ROLLBACK")
+        return text.suffix(7).elementsEqual("\0COMMIT".utf8) || text.suffix(9).elementsEqual("\0ROLLBACK".utf8)
     }
 
     /// Parses a QUERY event. After the common header come thread id, duration, schema name length, error code and
@@ -89,9 +90,7 @@ struct QueryEvent {
         self.schema = schema
         self.error = error
         sqlMode = Self.sqlMode(in: status)
-        textIndex = body.readerIndex
-        text = String(
-            decoding: body.readableBytesView.dropLast(BinlogEventHeader.checksumBytes), as: UTF8.self)
+        textBytes = body.readableBytesView.dropLast(BinlogEventHeader.checksumBytes)
     }
 
     /// Extracts `sql_mode` from the status variables, which start with Q_FLAGS2 (code 0, four bytes) and Q_SQL_MODE
@@ -118,11 +117,5 @@ struct QueryEvent {
             let name = words.dropFirst().first(where: { !fillers.contains($0) })
         else { return false }
         return name == "\(schema).\(table)" || (query.schema == schema && name == table)
-    }
-}
-
-extension ByteBufferView {
-    fileprivate func hasSuffix(_ text: StaticString) -> Bool {
-        text.withUTF8Buffer { wanted in count >= wanted.count && suffix(wanted.count).elementsEqual(wanted) }
     }
 }

@@ -10,9 +10,15 @@ struct EventChecksum {
         value = UInt32(truncatingIfNeeded: crc32_z(UInt(value), base, bytes.count))
     }
 
-    static func of(_ buffer: ByteBuffer) -> UInt32 {
+    static func of(_ bytes: Slice<UnsafeRawBufferPointer>) -> UInt32 {
         var checksum = EventChecksum()
-        buffer.withUnsafeReadableBytes { checksum.update($0) }
+        checksum.update(UnsafeRawBufferPointer(rebasing: bytes))
         return checksum.value
+    }
+
+    /// Whether a complete event ends with the checksum of its other bytes.
+    static func isValid(in event: UnsafeRawBufferPointer) -> Bool {
+        let end = event.count - BinlogEventHeader.checksumBytes
+        return of(event[..<end]) == UInt32(littleEndian: event.loadUnaligned(fromByteOffset: end, as: UInt32.self))
     }
 }

@@ -20,33 +20,18 @@ public struct EventTrimming: Sendable {
         var end = end
         var rest = events
         while rest.readableBytes > 0 {
-            guard let header = BinlogEventHeader(rest, at: rest.readerIndex),
-                let event = Self.event(of: Int(header.length), from: &rest)
-            else {
+            guard let event = rest.readEvent(), event.hasValidChecksum else {
                 output.moveWriterIndex(to: start)
                 return false
             }
-            var short = header
-            short.logPosition = header.logPosition &- end &- header.length
-            end = header.logPosition
+            var short = event.header
+            short.logPosition &-= end &+ short.length
+            end = event.header.logPosition
             short.write(to: &output)
-            output.writeImmutableBuffer(event)
+            output.writeImmutableBuffer(event.body)
         }
         self.end = end
         return true
-    }
-
-    /// Takes an event of this length off `rest`, if its trailer is right.
-    ///
-    /// - Returns: what lies between header and trailer.
-    private static func event(of length: Int, from rest: inout ByteBuffer) -> ByteBuffer? {
-        let covered = length - BinlogEventHeader.checksumBytes
-        guard covered >= BinlogEventHeader.bytes, var event = rest.readSlice(length: length),
-            let trailer = event.getInteger(at: event.readerIndex + covered, endianness: .little, as: UInt32.self),
-            let content = event.readSlice(length: covered), EventChecksum.of(content) == trailer
-        else { return nil }
-        return content.getSlice(
-            at: content.readerIndex + BinlogEventHeader.bytes, length: covered - BinlogEventHeader.bytes)
     }
 
     /// Consumes trimmed events from `input`, and appends `length` bytes of the original events to `output`.
@@ -55,21 +40,14 @@ public struct EventTrimming: Sendable {
     public mutating func restore(_ length: Int, from input: inout ByteBuffer, to output: inout ByteBuffer) -> Bool {
         var left = length
         while left > 0 {
-            let start = output.writerIndex
             guard var header = BinlogEventHeader(input, at: input.readerIndex), Int(header.length) <= left,
-                Int(header.length) >= BinlogEventHeader.bytes + BinlogEventHeader.checksumBytes,
+                Int(header.length) >= BinlogEvent.bytesMin,
                 var event = input.readSlice(length: Int(header.length) - BinlogEventHeader.checksumBytes)
             else { return false }
             event.moveReaderIndex(forwardBy: BinlogEventHeader.bytes)
             end = end &+ header.length &+ header.logPosition
             header.logPosition = end
-            header.write(to: &output)
-            output.writeImmutableBuffer(event)
-            var checksum = EventChecksum()
-            output.withUnsafeReadableBytes { bytes in
-                checksum.update(UnsafeRawBufferPointer(rebasing: bytes.dropFirst(start - output.readerIndex)))
-            }
-            output.writeInteger(checksum.value, endianness: .little)
+            output.writeEvent(header, body: event)
             left -= Int(header.length)
         }
         return true

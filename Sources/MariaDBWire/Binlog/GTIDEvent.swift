@@ -21,6 +21,22 @@ public struct GTIDEvent: Hashable, Sendable {
     public var gtid: GTID
     public var flags: Flags
 
+    /// Encodes the body of a GTID event without commit id or other optional fields.
+    static func body(_ gtid: GTID, flags: Flags) -> ByteBuffer {
+        var body = ByteBuffer()
+        body.writeMultipleIntegers(gtid.sequence, gtid.domain, flags.rawValue, endianness: .little)
+        body.writeRepeatingByte(0, count: 6)
+        return body
+    }
+
+    /// Reads the GTID event with which `events` begin.
+    public init?(_ events: ByteBuffer) {
+        guard let header = BinlogEventHeader(events, at: events.readerIndex) else { return nil }
+        var body = events
+        body.moveReaderIndex(forwardBy: BinlogEventHeader.bytes)
+        self.init(header: header, body: body)
+    }
+
     /// - Parameter body: The event's bytes after the common header.
     public init?(header: BinlogEventHeader, body: ByteBuffer) {
         guard header.type == .gtid,

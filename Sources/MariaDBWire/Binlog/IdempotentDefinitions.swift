@@ -20,42 +20,24 @@ public enum IdempotentDefinitions {
     /// - Returns: The transaction with its DDL statement rewritten for followers; nil if it needs no change, as is
     ///   usual.
     public static func adapted(_ events: ByteBuffer) -> ByteBuffer? {
-        guard let event = LoggedDefinition.event(in: events),
-            let header = BinlogEventHeader(event, at: event.readerIndex),
-            let changed = adapted(event, header)
+        // A statement that failed on the leader must fail on followers too.
+        guard let event = LoggedDefinition.event(in: events), let query = QueryEvent(event.bytes), query.error == 0,
+            let text = adaptedText(of: query)
         else { return nil }
-        var output = events.getSlice(at: events.readerIndex, length: events.readableBytes - event.readableBytes)
-        output?.writeImmutableBuffer(changed)
+        var body = ByteBuffer(event.body.readableBytesView.dropLast(query.textBytes.count))
+        body.writeBytes(text)
+        var output = ByteBuffer(events.readableBytesView.dropLast(event.bytes.readableBytes))
+        output.writeEvent(event.header, body: body)
         return output
     }
 
-    private static func adapted(_ event: ByteBuffer, _ header: BinlogEventHeader) -> ByteBuffer? {
-        // A statement that failed on the leader must fail on followers too.
-        guard let query = QueryEvent(event), query.error == 0 else { return nil }
-        let logged = event.readableBytesView[query.textIndex...].dropLast(BinlogEventHeader.checksumBytes)
-        let text = withoutHalfName(logged)
-        let isCut = text.count < logged.count
-        var output = ByteBuffer()
-        var header = header
-        header.length -= UInt32(logged.count - text.count)
-        if let (addition, place) = addition(to: text, query.sqlMode) {
-            header.length += UInt32(addition.utf8.count)
-            header.write(to: &output)
-            output.writeBytes(event.readableBytesView[(event.readerIndex + BinlogEventHeader.bytes)..<place])
-            output.writeString(addition)
-            output.writeBytes(text[place...])
-        } else if let changed = AccountStatement.quoted(text) ?? TableStatement.adapted(text, query.sqlMode)
-            ?? (isCut ? Array(text) : nil)
-        {
-            header.length = UInt32(Int(header.length) + changed.count - text.count)
-            header.write(to: &output)
-            output.writeBytes(event.readableBytesView[(event.readerIndex + BinlogEventHeader.bytes)..<text.startIndex])
-            output.writeBytes(changed)
-        } else {
-            return nil
+    private static func adaptedText(of query: QueryEvent) -> [UInt8]? {
+        let text = withoutHalfName(query.textBytes)
+        if let (addition, index) = addition(to: text, query.sqlMode) {
+            return Array(text[..<index]) + Array(addition.utf8) + Array(text[index...])
         }
-        output.writeInteger(EventChecksum.of(output), endianness: .little)
-        return output
+        return AccountStatement.quoted(text) ?? TableStatement.adapted(text, query.sqlMode)
+            ?? (text.count < query.textBytes.count ? Array(text) : nil)
     }
 
     /// Repairs a routine that ends in `END shop.p`, which the server logs as `END shop.`, by cutting it to `END`.
@@ -83,18 +65,18 @@ public enum IdempotentDefinitions {
             guard var object = words.next() else { return nil }
             if attributes.contains(object) {
                 while !replaceable.contains(object) {
-                    guard let word = words.next(passing: true) else { return nil }
+                    guard let word = words.next(skippingOthers: true) else { return nil }
                     object = word
                 }
             }
             guard replaceable.contains(object) else { return nil }
-            if object == "package" { words.pass("body") }
+            if object == "package" { words.skip("body") }
             return words.next() == "if" ? nil : (" OR REPLACE", behindVerb)
         case "drop", "rename":
             guard let object = words.next(),
                 verb == "drop" ? replaceable.contains(object) : object == "table" || object == "tables"
             else { return nil }
-            if object == "package" { words.pass("body") }
+            if object == "package" { words.skip("body") }
             let behindObject = words.index
             return words.next() == "if" ? nil : (" IF EXISTS", behindObject)
         default: return nil
@@ -157,13 +139,13 @@ private enum TableStatement {
         var before: (word: String, start: Int, end: Int) = (verb, text.startIndex, words.index)
         // Partition options have no commas and do not allow INSERT_METHOD, so they get no replacement.
         var isInPartition = false
-        while let word = words.next(passing: true) {
+        while let word = words.next(skippingOthers: true) {
             let start = words.wordStart
             // Only spaces or `=` may separate an option's two words, which rules out a column list.
             let between = text[before.end..<start]
             let isNext = between.allSatisfy { $0 == 0x20 || 0x09...0x0D ~= $0 || $0 == UInt8(ascii: "=") }
             if word == "partition" { isInPartition = true }
-            if isNext, word == "directory", before.word == "data" || before.word == "index", words.passString() {
+            if isNext, word == "directory", before.word == "data" || before.word == "index", words.skipString() {
                 output += text[copied..<before.start]
                 if !isInPartition { output += Array(neutralOption.utf8) }
                 copied = words.index

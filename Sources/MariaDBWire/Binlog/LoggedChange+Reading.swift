@@ -9,21 +9,14 @@ extension LoggedChange {
     /// - Parameter sequences: All SEQUENCE tables of the server.
     public init?(_ events: ByteBuffer, sequences: Set<TableName> = []) {
         var rest = events
-        guard let header = BinlogEventHeader(rest, at: rest.readerIndex), header.length >= BinlogEventHeader.bytes,
-            let head = rest.readSlice(length: Int(header.length)),
-            let body = head.getSlice(
-                at: head.readerIndex + BinlogEventHeader.bytes, length: head.readableBytes - BinlogEventHeader.bytes),
-            let flags = GTIDEvent(header: header, body: body)?.flags
-        else { return nil }
+        guard let first = rest.readEvent(), let flags = GTIDEvent(first.bytes)?.flags else { return nil }
         if flags.contains(.preparedXA) {
-            self.init(preparedIn: rest)
+            // The XID is in the `XA END …` statement that follows the transaction's rows.
+            guard let end = Self.firstQuery(in: rest, prefix: "XA END ") else { return nil }
+            self = .branchPrepared(String(end.text.dropFirst("XA END ".count)))
         } else if !flags.isDisjoint(with: [.completedXA, .ddl, .standalone]) {
-            guard let event = Self.firstStatement(in: rest), let query = QueryEvent(event), query.error == 0 else {
-                return nil
-            }
-            let text = event.readableBytesView[query.textIndex...].dropLast(BinlogEventHeader.checksumBytes)
-            self.init(
-                text, schema: query.schema, SQLWords(text, sqlMode: query.sqlMode), fills: !flags.contains(.standalone))
+            guard let query = Self.firstQuery(in: rest), query.error == 0 else { return nil }
+            self.init(query, fills: !flags.contains(.standalone))
         } else if Self.concernsAccounts(rest) {
             self = .account
         } else {
@@ -35,9 +28,8 @@ extension LoggedChange {
     /// Whether the events start with one of the statements on `mysql` grant tables with which the agent logs account
     /// changes.
     private static func concernsAccounts(_ events: ByteBuffer) -> Bool {
-        guard let header = BinlogEventHeader(events, at: events.readerIndex), header.type == .query,
-            let event = events.getSlice(at: events.readerIndex, length: Int(header.length)),
-            let text = QueryEvent(event)?.text
+        var rest = events
+        guard let event = rest.readEvent(), event.header.type == .query, let text = QueryEvent(event.bytes)?.text
         else { return false }
         if text.hasPrefix("FLUSH PRIVILEGES") { return true }
         guard let verb = ["DELETE FROM mysql.", "INSERT INTO mysql."].first(where: text.hasPrefix) else { return false }
@@ -49,46 +41,29 @@ extension LoggedChange {
         "tables_priv",
     ]
 
-    private static func firstStatement(in events: ByteBuffer) -> ByteBuffer? {
+    private static func firstQuery(in events: ByteBuffer, prefix: String = "") -> QueryEvent? {
         var rest = events
-        while let event = next(in: &rest) { if event.header.type == .query { return event.bytes } }
-        return nil
-    }
-
-    private static func next(in rest: inout ByteBuffer) -> (header: BinlogEventHeader, bytes: ByteBuffer)? {
-        guard let header = BinlogEventHeader(rest, at: rest.readerIndex), header.length >= BinlogEventHeader.bytes,
-            let event = rest.readSlice(length: Int(header.length))
-        else { return nil }
-        return (header, event)
-    }
-
-    /// Finds a prepared XA transaction's XID in the `XA END …` statement that follows its rows.
-    private init?(preparedIn events: ByteBuffer) {
-        var rest = events
-        while let event = Self.next(in: &rest) {
-            guard event.header.type == .query, let text = QueryEvent(event.bytes)?.text, text.hasPrefix("XA END ")
-            else {
-                continue
-            }
-            self = .branchPrepared(String(text.dropFirst("XA END ".count)))
-            return
+        while let event = rest.readEvent() {
+            guard event.header.type == .query, let query = QueryEvent(event.bytes) else { continue }
+            if query.textBytes.starts(with: prefix.utf8) { return query }
         }
         return nil
     }
 
     /// - Parameter fills: Whether rows may follow the DDL statement, as with CREATE TABLE … SELECT.
-    private init?(_ text: ByteBufferView, schema: String, _ words: SQLWords, fills: Bool) {
-        var words = words
+    private init?(_ query: QueryEvent, fills: Bool) {
+        var words = query.words
+        let schema = query.schema
         let verb = words.next()
         switch verb {
         case "xa":
             let commits = words.next() == "commit"
-            let branch = text[words.index...].drop { $0 == UInt8(ascii: " ") }
+            let branch = query.textBytes[words.index...].drop { $0 == UInt8(ascii: " ") }
             self = .branchEnded(String(decoding: branch, as: UTF8.self), commits: commits)
         case "grant", "revoke": self = Self.isAboutPrivileges(&words) ? .account : .accountUncertain
         case "set": self = .account
         case "truncate":
-            words.pass("table")
+            words.skip("table")
             self = .tablesDefined(Self.names(&words, in: schema))
         case "create", "alter", "drop", "rename":
             guard let object = Self.object(&words) else { return nil }
@@ -119,11 +94,11 @@ extension LoggedChange {
     /// False for a GRANT or REVOKE of a role or of PROXY. Only their administrators may grant those, so the agent
     /// cannot repeat the statement.
     private static func isAboutPrivileges(_ words: inout SQLWords) -> Bool {
-        var word = words.next(passing: true)
+        var word = words.next(skippingOthers: true)
         if word == "proxy" { return false }
         while let current = word, current != "to", current != "from" {
             if current == "on" || current == "all" { return true }
-            word = words.next(passing: true)
+            word = words.next(skippingOthers: true)
         }
         return false
     }
@@ -134,7 +109,7 @@ extension LoggedChange {
 
     /// Reads a DDL statement's object type, skipping `OR REPLACE`, ``DEFINER=`a`@`b` `` and the like.
     private static func object(_ words: inout SQLWords) -> String? {
-        while let word = words.next(passing: true) {
+        while let word = words.next(skippingOthers: true) {
             if objects.contains(word) { return word }
         }
         return nil
@@ -142,15 +117,11 @@ extension LoggedChange {
 
     /// Reads the names after a DDL statement's object type. There may be several: `a TO b, shop.c TO d`.
     private static func names(_ words: inout SQLWords, in schema: String) -> [TableName] {
-        for word in ["body", "if", "not", "exists"] { words.pass(word) }
+        for word in ["body", "if", "not", "exists"] { words.skip(word) }
         var names: [TableName] = []
-        while let name = words.name() {
-            if words.pass("." as Unicode.Scalar), let second = words.name() {
-                names.append(TableName(schema: name, name: second))
-            } else {
-                names.append(TableName(schema: schema, name: name))
-            }
-            _ = words.pass("," as Unicode.Scalar)
+        while let name = words.tableName(in: schema) {
+            names.append(name)
+            _ = words.skip(symbol: ",")
         }
         return names
     }

@@ -10,23 +10,18 @@ public struct LoggedDefinition: Sendable {
 
     /// Parses a whole transaction. Nil unless it is a DDL statement that succeeded.
     public init?(_ events: ByteBuffer) {
-        guard let event = Self.event(in: events), let query = QueryEvent(event), query.error == 0 else { return nil }
+        guard let event = Self.event(in: events), let query = QueryEvent(event.bytes), query.error == 0 else {
+            return nil
+        }
         (schema, sqlMode, text) = (query.schema, query.sqlMode, query.text)
     }
 
     /// The QUERY event of a standalone DDL transaction; nil for any other transaction.
-    static func event(in events: ByteBuffer) -> ByteBuffer? {
-        guard let header = BinlogEventHeader(events, at: events.readerIndex), header.type == .gtid,
-            header.length >= BinlogEventHeader.bytes,
-            let body = events.getSlice(
-                at: events.readerIndex + BinlogEventHeader.bytes, length: Int(header.length) - BinlogEventHeader.bytes),
-            let gtid = GTIDEvent(header: header, body: body), gtid.flags.contains([.standalone, .ddl]),
-            let query = BinlogEventHeader(events, at: events.readerIndex + Int(header.length)), query.type == .query,
-            let event = events.getSlice(
-                at: events.readerIndex + Int(header.length),
-                length: events.readableBytes - Int(header.length)),
-            event.readableBytes == query.length
+    static func event(in events: ByteBuffer) -> BinlogEvent? {
+        var rest = events
+        guard let first = rest.readEvent(), GTIDEvent(first.bytes)?.flags.contains([.standalone, .ddl]) == true,
+            let query = rest.readEvent(), query.header.type == .query, rest.readableBytes == 0
         else { return nil }
-        return event
+        return query
     }
 }

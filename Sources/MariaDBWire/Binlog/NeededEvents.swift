@@ -43,9 +43,8 @@ public enum NeededEvents {
         var last: BinlogEventHeader?
         var rest = events
         while rest.readableBytes > 0 {
-            guard let header = BinlogEventHeader(rest, at: rest.readerIndex), header.length >= BinlogEventHeader.bytes,
-                let event = rest.readSlice(length: Int(header.length))
-            else { return nil }
+            guard let next = rest.readEvent() else { return nil }
+            let (header, event) = (next.header, next.bytes)
             last = header
             if header.type == .query,
                 QueryEvent.concerns(schema: schema, table: "gtid_slave_pos", event)
@@ -85,10 +84,7 @@ public enum NeededEvents {
 
     /// A transaction with the same GTID that changes nothing, in the place of a DDL statement.
     public static func nothing(of events: ByteBuffer) -> ByteBuffer? {
-        guard let query = LoggedDefinition.event(in: events),
-            let header = BinlogEventHeader(query, at: query.readerIndex)
-        else { return nil }
-        return empty(like: events, endingAt: header)
+        LoggedDefinition.event(in: events).flatMap { empty(like: events, endingAt: $0.header) }
     }
 
     /// Matches SAVEPOINT and ROLLBACK TO in the exact form in which the server logs them.
@@ -102,38 +98,19 @@ public enum NeededEvents {
 
     /// A transaction with the same GTID that changes nothing.
     private static func empty(like events: ByteBuffer, endingAt last: BinlogEventHeader) -> ByteBuffer? {
-        guard let header = BinlogEventHeader(events, at: events.readerIndex),
-            let body = events.getSlice(
-                at: events.readerIndex + BinlogEventHeader.bytes, length: Int(header.length) - BinlogEventHeader.bytes),
-            let gtid = GTIDEvent(header: header, body: body)?.gtid
+        guard var first = BinlogEventHeader(events, at: events.readerIndex), let gtid = GTIDEvent(events)?.gtid
         else { return nil }
+        var last = last
+        (first.flags, last.flags, last.type) = (0, 0, .query)
+        var output = ByteBuffer()
         // Build a new GTID event, because the original's trailing fields depend on its flags and on the release.
-        var head = ByteBuffer()
-        let flags: GTIDEvent.Flags = [.standalone, .ddl]
-        head.writeMultipleIntegers(gtid.sequence, gtid.domain, flags.rawValue, endianness: .little)
-        head.writeRepeatingByte(0, count: 6)
+        output.writeEvent(first, body: GTIDEvent.body(gtid, flags: [.standalone, .ddl]))
         // The QUERY post-header, all zero: thread id, duration, schema name length, error code, status variables
         // length, and the NUL after the schema.
         var query = ByteBuffer()
         query.writeMultipleIntegers(UInt32(0), UInt32(0), UInt8(0), UInt16(0), UInt16(0), UInt8(0), endianness: .little)
         query.writeString(placeholder)
-        var output = ByteBuffer()
-        append(.gtid, head, like: header, to: &output)
-        append(.query, query, like: last, to: &output)
+        output.writeEvent(last, body: query)
         return output
-    }
-
-    private static func append(
-        _ type: BinlogEventType, _ body: ByteBuffer, like other: BinlogEventHeader, to output: inout ByteBuffer
-    ) {
-        let length = BinlogEventHeader.bytes + body.readableBytes + BinlogEventHeader.checksumBytes
-        var event = ByteBuffer()
-        BinlogEventHeader(
-            timestamp: other.timestamp, type: type, serverID: other.serverID, length: UInt32(length),
-            logPosition: other.logPosition, flags: 0
-        ).write(to: &event)
-        event.writeImmutableBuffer(body)
-        output.writeImmutableBuffer(event)
-        output.writeInteger(EventChecksum.of(event), endianness: .little)
     }
 }

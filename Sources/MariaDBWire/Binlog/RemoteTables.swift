@@ -13,14 +13,13 @@ public struct RemoteTables: Sendable {
     /// Updates the set of remote tables from the log's next transaction.
     /// - Returns: Whether the transaction truncates a remote table.
     public mutating func update(with events: ByteBuffer) -> Bool {
-        guard let event = LoggedDefinition.event(in: events), let query = QueryEvent(event), query.error == 0,
+        guard let event = LoggedDefinition.event(in: events), let query = QueryEvent(event.bytes), query.error == 0,
             let change = LoggedChange(events)
         else { return false }
         if case .schemaDropped(let schema) = change { names = names.filter { $0.schema != schema } }
         guard case .tablesDefined(let tables) = change, let table = tables.first else { return false }
 
-        let text = event.readableBytesView[query.textIndex...].dropLast(BinlogEventHeader.checksumBytes)
-        var words = SQLWords(text, sqlMode: query.sqlMode)
+        var words = query.words
         switch words.next() {
         case "truncate": return names.contains(table)
         case "drop": names.subtract(tables)
@@ -36,19 +35,19 @@ public struct RemoteTables: Sendable {
     private mutating func define(_ table: TableName, _ words: inout SQLWords, schema: String) {
         var table = table
         var keepsExisting = false
-        while let word = words.next(passing: true) {
+        while let word = words.next(skippingOthers: true) {
             var isRemote: Bool?
             switch word {
-            case "not" where words.next(is: "exists"): keepsExisting = true
+            case "not" where words.skip("exists"): keepsExisting = true
             case "engine":
                 // Without `=`, "engine" may be a column name.
-                let isOption = words.pass("=" as Unicode.Scalar)
+                let isOption = words.skip(symbol: "=")
                 var ahead = words
                 let isKnown = ahead.name().map { Self.engines.contains($0.lowercased()) } ?? false
                 if isOption || isKnown { isRemote = isKnown }
             case "like": if let model = words.tableName(in: schema), names.contains(model) { isRemote = true }
-            case "rename" where !["column", "index", "key"].contains(where: { words.next(is: $0) }):
-                _ = words.next(is: "to") || words.next(is: "as")
+            case "rename" where !["column", "index", "key"].contains(where: { words.skip($0) }):
+                _ = words.skip("to") || words.skip("as")
                 guard let name = words.tableName(in: schema) else { continue }
                 moveName(table, to: name)
                 table = name
@@ -62,19 +61,5 @@ public struct RemoteTables: Sendable {
 
     private mutating func moveName(_ table: TableName, to name: TableName) {
         if names.remove(table) != nil { names.insert(name) } else { names.remove(name) }
-    }
-}
-
-extension SQLWords {
-    fileprivate mutating func next(is word: String) -> Bool {
-        let before = index
-        pass(word)
-        return index != before
-    }
-
-    fileprivate mutating func tableName(in schema: String) -> TableName? {
-        guard let first = name() else { return nil }
-        guard pass("." as Unicode.Scalar), let second = name() else { return TableName(schema: schema, name: first) }
-        return TableName(schema: first, name: second)
     }
 }

@@ -25,12 +25,12 @@ struct RowTransaction {
     /// Nil unless the events decode as a transaction that only changes rows of transactional tables.
     init?(_ events: ByteBuffer) {
         var rest = events
-        guard let first = Event(from: &rest), let head = GTIDEvent(header: first.header, body: first.body),
+        guard let first = rest.readEvent(), let head = GTIDEvent(header: first.header, body: first.body),
             head.flags.subtracting([.groupCommit, .allowParallel, .waited]) == .transactional
         else { return nil }
         (gtid, gtidHeader) = (head.gtid, first.header)
         changes.reserveCapacity(rest.readableBytes)
-        while let event = Event(from: &rest), event.header.flags & Self.skipReplicationFlag == 0 {
+        while let event = rest.readEvent(), event.header.flags & Self.skipReplicationFlag == 0 {
             if event.header.type == .xid {
                 guard rest.readableBytes == 0, tables.isEmpty, rowCount > 0 else { return nil }
                 xidEvent = event.bytes
@@ -42,7 +42,7 @@ struct RowTransaction {
     }
 
     /// - Returns: false if the event rules out batching.
-    private mutating func append(_ event: Event) -> Bool {
+    private mutating func append(_ event: BinlogEvent) -> Bool {
         switch event.header.type {
         case .annotateRows: break
         case .query:
@@ -60,7 +60,7 @@ struct RowTransaction {
         return true
     }
 
-    private mutating func countRows(in event: Event) -> Bool {
+    private mutating func countRows(in event: BinlogEvent) -> Bool {
         guard let layout = TableMapEvent.id(in: event.bytes).flatMap({ tables[$0] }),
             let flags: UInt16 = event.body.getInteger(at: event.body.readerIndex + 6, endianness: .little),
             flags & ~Self.allowedRowFlags == 0,
@@ -75,22 +75,6 @@ struct RowTransaction {
         rowCount += count
         if flags & Self.statementEndFlag != 0 { tables.removeAll(keepingCapacity: true) }
         return true
-    }
-
-    private struct Event {
-        let header: BinlogEventHeader
-        let bytes: ByteBuffer
-        /// The event without header and checksum.
-        let body: ByteBuffer
-
-        init?(from events: inout ByteBuffer) {
-            let overhead = BinlogEventHeader.bytes + BinlogEventHeader.checksumBytes
-            guard let header = BinlogEventHeader(events, at: events.readerIndex), header.length >= overhead,
-                let bytes = events.readSlice(length: Int(header.length)),
-                let body = bytes.getSlice(at: BinlogEventHeader.bytes, length: bytes.readableBytes - overhead)
-            else { return nil }
-            (self.header, self.bytes, self.body) = (header, bytes, body)
-        }
     }
 }
 

@@ -1,3 +1,4 @@
+import ClusterCore
 import NIOCore
 import Statements
 
@@ -17,31 +18,41 @@ struct SQLWords {
     /// The index just after the last token read.
     var index: ByteBufferView.Index { start + scanner.position }
 
-    /// - Parameter passing: Whether to skip symbols, literals and quoted names to reach the next word.
-    mutating func next(passing: Bool = false) -> String? {
-        while passing, take({ $0 != .word }) != nil {}
+    /// - Parameter skippingOthers: Whether to skip symbols, literals and quoted names to reach the next word.
+    mutating func next(skippingOthers: Bool = false) -> String? {
+        while skippingOthers, take({ $0 != .word }) != nil {}
         guard let token = take({ $0 == .word }) else { return nil }
         wordStart = start + token.range.lowerBound
         return scanner.text(of: token).lowercased()
     }
 
     /// Skips `word` if it comes next, and returns whether it did.
-    mutating func pass(_ word: String) {
+    @discardableResult
+    mutating func skip(_ word: String) -> Bool {
         var ahead = self
-        if ahead.next() == word { self = ahead }
+        guard ahead.next() == word else { return false }
+        self = ahead
+        return true
     }
 
     /// Skips this symbol if it comes next, and returns whether it did.
-    mutating func pass(_ sign: Unicode.Scalar) -> Bool { take { $0 == .symbol(UInt8(ascii: sign)) } != nil }
+    mutating func skip(symbol sign: Unicode.Scalar) -> Bool { take { $0 == .symbol(UInt8(ascii: sign)) } != nil }
 
     /// Skips an option's string value: `= '…'`.
-    mutating func passString() -> Bool {
-        _ = pass("=" as Unicode.Scalar)
+    mutating func skipString() -> Bool {
+        _ = skip(symbol: "=")
         return take { $0 == .string } != nil
     }
 
     /// The next name, in quotes or without; nil if something else comes.
     mutating func name() -> String? { take { [.word, .number, .quotedName, .string].contains($0) }.map(scanner.text) }
+
+    /// Reads `table` or `schema.table`.
+    mutating func tableName(in schema: String) -> TableName? {
+        guard let first = name() else { return nil }
+        guard skip(symbol: "."), let second = name() else { return TableName(schema: schema, name: first) }
+        return TableName(schema: first, name: second)
+    }
 
     private mutating func take(_ isWanted: (SQLToken.Kind) -> Bool) -> SQLToken? {
         var ahead = scanner

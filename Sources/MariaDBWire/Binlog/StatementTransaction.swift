@@ -9,16 +9,13 @@ public enum StatementTransaction {
     public static func isWhole(_ events: ByteBuffer) -> Bool {
         var rest = events
         var hasStatement = false
-        while rest.readableBytes > 0 {
-            guard let header = BinlogEventHeader(rest, at: rest.readerIndex), header.length >= BinlogEventHeader.bytes,
-                rest.readSlice(length: Int(header.length)) != nil
-            else { return false }
-            switch header.type {
+        while let event = rest.readEvent() {
+            switch event.header.type {
             case .gtid, .intvar, .rand, .userVariable, .annotateRows, .xid: break
             case .query, .queryCompressed, .executeLoadQuery: hasStatement = true
             default: return false
             }
         }
-        return hasStatement
+        return hasStatement && rest.readableBytes == 0
     }
 }

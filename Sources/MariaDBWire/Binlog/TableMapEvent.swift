@@ -63,15 +63,13 @@ public enum RowsOfTables {
         var (rest, kept) = (events, ByteBuffer())
         var (ids, found) = (Set<UInt64>(), Set<TableName>())
         var tableIDs = TableIDs()
-        while let header = BinlogEventHeader(rest, at: rest.readerIndex), header.length >= BinlogEventHeader.bytes,
-            let event = rest.readSlice(length: Int(header.length))
-        {
-            if header.type == .tableMap, let map = TableMapEvent(event), tables.contains(map.table) {
+        while let event = rest.readEvent() {
+            if event.header.type == .tableMap, let map = TableMapEvent(event.bytes), tables.contains(map.table) {
                 ids.insert(map.id)
                 found.insert(map.table)
-                kept.writeImmutableBuffer(event)
-            } else if let id = tableIDs.next(header.type, event), ids.contains(id) {
-                kept.writeImmutableBuffer(event)
+            }
+            if let id = tableIDs.next(event.header.type, event.bytes), ids.contains(id) {
+                kept.writeImmutableBuffer(event.bytes)
             }
         }
         return found.isEmpty ? nil : (kept, found)

@@ -10,17 +10,16 @@ public enum TransactionSummary {
         var lines: [String] = []
         var tables: [UInt64: String] = [:]
         var rest = events
-        while let header = BinlogEventHeader(rest, at: rest.readerIndex), header.length >= BinlogEventHeader.bytes,
-            let event = rest.readSlice(length: Int(header.length))
-        {
+        while let event = rest.readEvent() {
+            let table = TableMapEvent.id(in: event.bytes).flatMap { tables[$0] } ?? ""
             var line: String?
-            switch header.type {
-            case .query: line = QueryEvent(event).map(\.text).flatMap { isBoundary($0) ? nil : $0 }
+            switch event.header.type {
+            case .query: line = QueryEvent(event.bytes).map(\.text).flatMap { isBoundary($0) ? nil : $0 }
             case .tableMap:
-                if let map = TableMapEvent(event) { tables[map.id] = "\(map.table.schema).\(map.table.name)" }
-            case .writeRowsV1, .writeRows: line = "INSERT " + (name(event, tables) ?? "")
-            case .updateRowsV1, .updateRows: line = "UPDATE " + (name(event, tables) ?? "")
-            case .deleteRowsV1, .deleteRows: line = "DELETE " + (name(event, tables) ?? "")
+                if let map = TableMapEvent(event.bytes) { tables[map.id] = "\(map.table.schema).\(map.table.name)" }
+            case .writeRowsV1, .writeRows: line = "INSERT " + table
+            case .updateRowsV1, .updateRows: line = "UPDATE " + table
+            case .deleteRowsV1, .deleteRows: line = "DELETE " + table
             default: break
             }
             if let line, lines.last != line { lines.append(line) }
@@ -29,8 +28,4 @@ public enum TransactionSummary {
     }
 
     private static func isBoundary(_ text: String) -> Bool { ["BEGIN", "COMMIT", "ROLLBACK"].contains(text) }
-
-    private static func name(_ event: ByteBuffer, _ tables: [UInt64: String]) -> String? {
-        TableMapEvent.id(in: event).flatMap { tables[$0] }
-    }
 }

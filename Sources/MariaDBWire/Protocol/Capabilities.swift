@@ -4,6 +4,15 @@
 
     @inlinable package init(rawValue: UInt64) { self.rawValue = rawValue }
 
+    /// Joins a handshake's two capability fields. For a MySQL peer, the extended field is unused filler.
+    init(basic: UInt32, extended: UInt32) {
+        self.init(rawValue: UInt64(basic))
+        if !contains(.longPassword) { formUnion(Self(rawValue: UInt64(extended) << 32)) }
+    }
+
+    /// The handshake field with MariaDB's extended capabilities.
+    var extended: UInt32 { contains(.longPassword) ? 0 : UInt32(rawValue >> 32) }
+
     /// In MariaDB the absence of this flag marks a MariaDB peer (CLIENT_MYSQL).
     @inlinable package static var longPassword: Self { Self(rawValue: 1 << 0) }
     @inlinable package static var foundRows: Self { Self(rawValue: 1 << 1) }
@@ -12,7 +21,6 @@
     @inlinable package static var localFiles: Self { Self(rawValue: 1 << 7) }
     @inlinable package static var ignoreSpace: Self { Self(rawValue: 1 << 8) }
     @inlinable package static var protocol41: Self { Self(rawValue: 1 << 9) }
-    @inlinable package static var interactive: Self { Self(rawValue: 1 << 10) }
     @inlinable package static var tls: Self { Self(rawValue: 1 << 11) }
     @inlinable package static var transactions: Self { Self(rawValue: 1 << 13) }
     @inlinable package static var secureConnection: Self { Self(rawValue: 1 << 15) }
@@ -22,7 +30,6 @@
     @inlinable package static var pluginAuthentication: Self { Self(rawValue: 1 << 19) }
     @inlinable package static var connectAttributes: Self { Self(rawValue: 1 << 20) }
     @inlinable package static var lengthEncodedAuthentication: Self { Self(rawValue: 1 << 21) }
-    @inlinable package static var expiredPasswords: Self { Self(rawValue: 1 << 22) }
     @inlinable package static var sessionTracking: Self { Self(rawValue: 1 << 23) }
     @inlinable package static var deprecateEOF: Self { Self(rawValue: 1 << 24) }
 
@@ -40,7 +47,6 @@ package enum Command {
     @inlinable package static var query: UInt8 { 0x03 }
     @inlinable package static var fieldList: UInt8 { 0x04 }
     @inlinable package static var refresh: UInt8 { 0x07 }
-    @inlinable package static var shutdown: UInt8 { 0x08 }
     @inlinable package static var statistics: UInt8 { 0x09 }
     @inlinable package static var processInfo: UInt8 { 0x0A }
     @inlinable package static var processKill: UInt8 { 0x0C }

@@ -1,7 +1,7 @@
 import NIOCore
 
 /// The server's greeting (protocol 10).
-package struct HandshakeV10: Equatable, Sendable {
+package struct HandshakeV10: Equatable, Sendable, PacketEncodable {
     package var serverVersion: String
     package var connectionID: UInt32
     /// The authentication challenge: 20 bytes, none of them NUL.
@@ -35,14 +35,11 @@ package struct HandshakeV10: Equatable, Sendable {
             let saltCount = bytes.readInteger(as: UInt8.self), bytes.readSlice(length: 6) != nil,
             let extended = bytes.readInteger(endianness: .little, as: UInt32.self),
             let second = bytes.readBytes(length: max(13, Int(saltCount) - 8)), saltCount <= 8 + second.count
-        else { throw WireError(.malformed("greeting")) }
+        else { throw WireError.malformed("greeting") }
         serverVersion = String(buffer: version)
         self.connectionID = connectionID
         salt = Array((first + second).prefix(Self.saltBytes))
-        let flags = Capabilities(rawValue: UInt64(low) | UInt64(high) << 16)
-        // In a MySQL server's greeting, the extended capability bytes are unused filler.
-        let isMariaDB = !flags.contains(.longPassword)
-        capabilities = isMariaDB ? flags.union(Capabilities(rawValue: UInt64(extended) << 32)) : flags
+        capabilities = Capabilities(basic: UInt32(low) | UInt32(high) << 16, extended: extended)
         self.characterSet = characterSet
         self.status = status
         plugin = bytes.readNullTerminatedSlice().map { String(buffer: $0) } ?? NativePassword.plugin
@@ -60,9 +57,7 @@ package struct HandshakeV10: Equatable, Sendable {
         buffer.writeInteger(UInt16(truncatingIfNeeded: capabilities.rawValue >> 16), endianness: .little)
         buffer.writeInteger(UInt8(salt.count + 1))
         buffer.writeRepeatingByte(0, count: 6)
-        let extended =
-            capabilities.contains(.longPassword) ? 0 : UInt32(truncatingIfNeeded: capabilities.rawValue >> 32)
-        buffer.writeInteger(extended, endianness: .little)
+        buffer.writeInteger(capabilities.extended, endianness: .little)
         buffer.writeBytes(salt.dropFirst(8))
         buffer.writeInteger(UInt8(0))
         buffer.writeNullTerminatedString(plugin)

@@ -1,7 +1,7 @@
 import NIOCore
 
 /// The client's answer to the greeting (protocol 4.1).
-package struct HandshakeResponse: Equatable, Sendable {
+package struct HandshakeResponse: Equatable, Sendable, PacketEncodable {
     package var capabilities: Capabilities
     package var packetBytesMax: UInt32 = 1 << 30
     package var characterSet: UInt8 = 45
@@ -26,22 +26,20 @@ package struct HandshakeResponse: Equatable, Sendable {
             let characterSet = bytes.readInteger(as: UInt8.self), bytes.readSlice(length: 19) != nil,
             let extended = bytes.readInteger(endianness: .little, as: UInt32.self),
             let user = bytes.readNullTerminatedSlice()
-        else { throw WireError(.malformed("handshake response")) }
-        let flags = Capabilities(rawValue: UInt64(raw))
-        capabilities =
-            flags.contains(.longPassword) ? flags : flags.union(Capabilities(rawValue: UInt64(extended) << 32))
-        guard capabilities.contains(.protocol41) else { throw WireError(.unexpected("client before protocol 4.1")) }
+        else { throw WireError.malformed("handshake response") }
+        capabilities = Capabilities(basic: raw, extended: extended)
+        guard capabilities.contains(.protocol41) else { throw WireError.unexpected("client before protocol 4.1") }
         self.packetBytesMax = packetBytesMax
         self.characterSet = characterSet
         self.user = String(buffer: user)
         guard let reply = Self.readAuthentication(&bytes, capabilities) else {
-            throw WireError(.malformed("authentication data"))
+            throw WireError.malformed("authentication data")
         }
         authentication = Array(buffer: reply)
         if capabilities.contains(.connectWithDatabase) {
             // Some clients announce a database and send none.
             if bytes.readableBytes > 0 {
-                guard let name = bytes.readNullTerminatedSlice() else { throw WireError(.malformed("database name")) }
+                guard let name = bytes.readNullTerminatedSlice() else { throw WireError.malformed("database name") }
                 database = name.readableBytes > 0 ? String(buffer: name) : nil
             }
         }
@@ -67,27 +65,27 @@ package struct HandshakeResponse: Equatable, Sendable {
         return bytes.readNullTerminatedSlice()
     }
 
-    /// Writes the SSL request, which is the fixed 32-byte start of the handshake response.
-    package func writeTLSRequest(to buffer: inout ByteBuffer) { writeHead(to: &buffer) }
+    /// The SSL request, which is the handshake response up to the user name.
+    package var tlsRequest: ByteBuffer { ByteBuffer(payload.readableBytesView.prefix(Self.tlsRequestBytes)) }
+    private static let tlsRequestBytes = 32
+
+    package static func isTLSRequest(_ payload: ByteBuffer) -> Bool {
+        let flags = payload.getInteger(at: payload.readerIndex, endianness: .little, as: UInt32.self) ?? 0
+        return payload.readableBytes == tlsRequestBytes && Capabilities(rawValue: UInt64(flags)).contains(.tls)
+    }
 
     /// The capabilities must agree with the fields: a database and attributes are written when their flags are set.
     package func write(to buffer: inout ByteBuffer) {
-        writeHead(to: &buffer)
+        buffer.writeInteger(UInt32(truncatingIfNeeded: capabilities.rawValue), endianness: .little)
+        buffer.writeInteger(packetBytesMax, endianness: .little)
+        buffer.writeInteger(characterSet)
+        buffer.writeRepeatingByte(0, count: 19)
+        buffer.writeInteger(capabilities.extended, endianness: .little)
         buffer.writeNullTerminatedString(user)
         buffer.writeLengthEncodedInteger(UInt64(authentication.count))
         buffer.writeBytes(authentication)
         if capabilities.contains(.connectWithDatabase) { buffer.writeNullTerminatedString(database ?? "") }
         if let plugin { buffer.writeNullTerminatedString(plugin) }
         if capabilities.contains(.connectAttributes), let attributes { buffer.writeImmutableBuffer(attributes) }
-    }
-
-    private func writeHead(to buffer: inout ByteBuffer) {
-        buffer.writeInteger(UInt32(truncatingIfNeeded: capabilities.rawValue), endianness: .little)
-        buffer.writeInteger(packetBytesMax, endianness: .little)
-        buffer.writeInteger(characterSet)
-        buffer.writeRepeatingByte(0, count: 19)
-        let extended =
-            capabilities.contains(.longPassword) ? 0 : UInt32(truncatingIfNeeded: capabilities.rawValue >> 32)
-        buffer.writeInteger(extended, endianness: .little)
     }
 }

@@ -4,29 +4,11 @@ import NIOCore
 /// not move the reader index.
 extension ByteBuffer {
     package mutating func readLengthEncodedInteger() -> UInt64? {
-        guard let first = getInteger(at: readerIndex, as: UInt8.self) else { return nil }
-        let value: UInt64?
-        let width: Int
-        switch first {
-        case 0xFC:
-            width = 2
-            value = getInteger(at: readerIndex + 1, endianness: .little, as: UInt16.self).map(UInt64.init)
-        case 0xFD:
-            width = 3
-            value = getBytes(at: readerIndex + 1, length: 3).map {
-                UInt64($0[0]) | UInt64($0[1]) << 8 | UInt64($0[2]) << 16
-            }
-        case 0xFE:
-            width = 8
-            value = getInteger(at: readerIndex + 1, endianness: .little, as: UInt64.self)
-        case 0xFB, 0xFF: return nil
-        default:
-            width = 0
-            value = UInt64(first)
+        readWithUnsafeReadableBytes { bytes in
+            var reader = ByteReader(bytes)
+            let value = reader.lengthEncoded()
+            return (value == nil ? 0 : reader.position, value)
         }
-        guard let value else { return nil }
-        moveReaderIndex(forwardBy: 1 + width)
-        return value
     }
 
     package mutating func writeLengthEncodedInteger(_ value: UInt64) {

@@ -1,3 +1,4 @@
+import ClusterCore
 import Cryptography
 
 /// `mysql_native_password`: the reply is SHA1(password) XOR SHA1(salt + SHA1(SHA1(password))), empty for an empty password.
@@ -5,10 +6,7 @@ package enum NativePassword {
     package static let plugin = "mysql_native_password"
 
     package static func reply(password: String, salt: [UInt8]) -> [UInt8] {
-        guard !password.isEmpty else { return [] }
-        let once = sha1(Array(password.utf8))
-        let mask = sha1(salt + sha1(once))
-        return zip(once, mask).map { $0 ^ $1 }
+        password.isEmpty ? [] : reply(passwordDigest: sha1(Array(password.utf8)), salt: salt)
     }
 
     /// Whether `reply` was computed from `password` and `salt`. The comparison takes constant time.
@@ -20,8 +18,7 @@ package enum NativePassword {
 
     /// 20 random bytes from 1 to 127, as servers send them: some clients stop at a NUL.
     package static func makeSalt() -> [UInt8] {
-        var generator = SystemRandomNumberGenerator()
-        return (0..<HandshakeV10.saltBytes).map { _ in UInt8.random(in: 1...127, using: &generator) }
+        (0..<HandshakeV10.saltBytes).map { _ in UInt8.random(in: 1...127) }
     }
 
     /// Computes the scramble from SHA1(password) alone, which the proxy recovers from the client's login.
@@ -43,18 +40,13 @@ package enum NativePassword {
     ///
     /// - Parameter certificate: The SHA-256 of the certificate's DER form.
     package static func proof(stored: [UInt8], salt: [UInt8], certificate: [UInt8]) -> String {
-        "\u{1}" + hexadecimal(Digest.sha256(stored, salt, certificate))
+        "\u{1}" + Digest.sha256(stored, salt, certificate).hex.uppercased()
     }
 
     package static func stored(passwordDigest: [UInt8]) -> [UInt8] { sha1(passwordDigest) }
 
     /// The password hash as the server stores it, and as `PASSWORD()` returns it.
-    package static func stored(_ password: String) -> String { "*" + hexadecimal(sha1(sha1(Array(password.utf8)))) }
-
-    private static func hexadecimal(_ bytes: [UInt8]) -> String {
-        let digits = Array("0123456789ABCDEF")
-        return String(bytes.flatMap { [digits[Int($0 >> 4)], digits[Int($0 & 15)]] })
-    }
+    package static func stored(_ password: String) -> String { "*" + sha1(sha1(Array(password.utf8))).hex.uppercased() }
 
     private static func sha1(_ bytes: [UInt8]) -> [UInt8] { Digest.sha1(bytes) }
 }

@@ -8,7 +8,40 @@ package enum PacketFraming {
     @inlinable package static var payloadBytesMax: Int { 0xFF_FFFF }
 }
 
+/// A protocol message that is sent as one packet.
+package protocol PacketEncodable {
+    func write(to buffer: inout ByteBuffer)
+}
+
+extension PacketEncodable {
+    package var payload: ByteBuffer {
+        var payload = ByteBuffer()
+        write(to: &payload)
+        return payload
+    }
+}
+
 extension ByteBuffer {
+    /// The payload of a command: its command byte, then `body`.
+    package static func command(_ command: UInt8, _ body: ByteBuffer) -> ByteBuffer {
+        var payload = ByteBuffer(integer: command)
+        payload.writeImmutableBuffer(body)
+        return payload
+    }
+
+    /// The payload of a COM_QUERY.
+    package static func query(_ sql: String) -> ByteBuffer { command(Command.query, ByteBuffer(string: sql)) }
+
+    /// The first byte of a payload, which identifies the command or the kind of response.
+    package var firstByte: UInt8? { getInteger(at: readerIndex) }
+
+    /// This payload with its packet header.
+    package func framed(sequence: UInt8 = 0) -> ByteBuffer {
+        var packet = ByteBuffer()
+        packet.writePacket(self, sequence: sequence)
+        return packet
+    }
+
     /// Writes `payload` as one logical packet whose first frame has the number `sequence`; returns the number that
     /// follows its last frame.
     @discardableResult
@@ -50,7 +83,7 @@ package struct PacketDecoder {
         while let header = buffer.getInteger(at: buffer.readerIndex, endianness: .little, as: UInt32.self) {
             let count = Int(header & 0xFF_FFFF)
             guard count + (joined?.readableBytes ?? 0) <= payloadBytesMax else {
-                throw WireError(.packetTooLarge(bytes: count, max: payloadBytesMax))
+                throw WireError.packetTooLarge(bytes: count, max: payloadBytesMax)
             }
             guard buffer.readableBytes >= PacketFraming.headerBytes + count else { return nil }
             buffer.moveReaderIndex(forwardBy: PacketFraming.headerBytes)

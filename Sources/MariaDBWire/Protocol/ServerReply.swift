@@ -1,7 +1,7 @@
 import NIOCore
 
 /// An ERR packet: an error as MariaDB reports it.
-public struct ServerError: Error, Equatable, Sendable, CustomStringConvertible {
+public struct ServerError: Error, Equatable, Sendable, CustomStringConvertible, PacketEncodable {
     /// MariaDB's errno, for example 1045.
     public let code: UInt16
     /// The five-character SQLSTATE; `HY000` if the server sent none.
@@ -21,9 +21,9 @@ public struct ServerError: Error, Equatable, Sendable, CustomStringConvertible {
         var bytes = payload
         guard bytes.readInteger(as: UInt8.self) == 0xFF,
             let code = bytes.readInteger(endianness: .little, as: UInt16.self)
-        else { throw WireError(.malformed("ERR packet")) }
+        else { throw WireError.malformed("ERR packet") }
         self.code = code
-        if bytes.getInteger(at: bytes.readerIndex, as: UInt8.self) == UInt8(ascii: "#"), bytes.readableBytes >= 6 {
+        if bytes.firstByte == UInt8(ascii: "#"), bytes.readableBytes >= 6 {
             bytes.moveReaderIndex(forwardBy: 1)
             sqlState = bytes.readString(length: 5) ?? "HY000"
         } else {
@@ -41,42 +41,22 @@ public struct ServerError: Error, Equatable, Sendable, CustomStringConvertible {
     }
 }
 
-/// The kind of a response packet, determined by its first byte.
-enum ServerReply: Equatable {
-    case ok
-    case error(ServerError)
-    /// An EOF packet, which also ends a result set's columns or rows.
-    case eof
-    /// Any other packet: a column count, a row or a binlog event.
-    case other
-
-    init(_ payload: ByteBuffer) throws(WireError) {
-        guard let first = payload.getInteger(at: payload.readerIndex, as: UInt8.self) else {
-            throw WireError(.malformed("empty answer"))
-        }
-        switch first {
-        case 0x00: self = .ok
-        case 0xFF: self = .error(try ServerError(payload))
-        case 0xFE where payload.readableBytes < 9: self = .eof
-        default: self = .other
-        }
-    }
-
-    /// The payload of a minimal OK packet: no affected rows, autocommit on.
-    static func writeOK(to buffer: inout ByteBuffer) { buffer.writeBytes([0x00, 0x00, 0x00, 0x02, 0x00, 0x00, 0x00]) }
-    static func writeEOF(to buffer: inout ByteBuffer) { buffer.writeBytes([0xFE, 0x00, 0x00, 0x02, 0x00]) }
+/// The payloads of minimal OK and EOF packets: no affected rows, no warnings, autocommit on.
+enum ServerReply {
+    static let ok = ByteBuffer(bytes: [0x00, 0x00, 0x00, 0x02, 0x00, 0x00, 0x00])
+    static let eof = ByteBuffer(bytes: [0xFE, 0x00, 0x00, 0x02, 0x00])
 }
 
 /// The server asks for another authentication method: 0xFE, the plugin's name, its data.
-package struct AuthenticationSwitch: Equatable {
+package struct AuthenticationSwitch: Equatable, PacketEncodable {
     package var plugin: String
     package var data: [UInt8]
 
     package init(_ payload: ByteBuffer) throws(WireError) {
         var bytes = payload
-        guard bytes.readInteger(as: UInt8.self) == 0xFE else { throw WireError(.malformed("authentication switch")) }
+        guard bytes.readInteger(as: UInt8.self) == 0xFE else { throw WireError.malformed("authentication switch") }
         guard let plugin = bytes.readNullTerminatedSlice() else {
-            throw WireError(.unexpected("request for the password format of before MySQL 4.1"))
+            throw WireError.unexpected("request for the password format of before MySQL 4.1")
         }
         self.plugin = String(buffer: plugin)
         data = Array(buffer: bytes)

@@ -5,14 +5,12 @@ struct TextResultSet: Equatable {
     var columns: [String]
     var rows: [[String?]]
 
-    /// Passes each packet payload of the result set to `emit`, including the EOF packets.
-    func write(allocator: ByteBufferAllocator, emit: (ByteBuffer) -> Void) {
-        var packet = allocator.buffer(capacity: 64)
-        packet.writeLengthEncodedInteger(UInt64(columns.count))
-        emit(packet)
-        for column in columns {
-            packet.clear()
-            for text in ["def", "", "", "", column, ""] { packet.writeLengthEncodedString(text) }
+    /// The payloads of the result set's packets, including the EOF packets.
+    var payloads: [ByteBuffer] {
+        var count = ByteBuffer()
+        count.writeLengthEncodedInteger(UInt64(columns.count))
+        let definitions = columns.map { column in
+            var packet = Self.encode(["def", "", "", "", column, ""])
             packet.writeInteger(UInt8(0x0C))
             packet.writeInteger(UInt16(45), endianness: .little)
             packet.writeInteger(UInt32(1024), endianness: .little)
@@ -20,25 +18,19 @@ struct TextResultSet: Equatable {
             packet.writeInteger(UInt16(0), endianness: .little)
             packet.writeInteger(UInt8(0))
             packet.writeInteger(UInt16(0), endianness: .little)
-            emit(packet)
+            return packet
         }
-        packet.clear()
-        ServerReply.writeEOF(to: &packet)
-        emit(packet)
-        for row in rows {
-            packet.clear()
-            for value in row {
-                if let value { packet.writeLengthEncodedString(value) } else { packet.writeInteger(UInt8(0xFB)) }
-            }
-            emit(packet)
+        return [count] + definitions + [ServerReply.eof] + rows.map(Self.encode) + [ServerReply.eof]
+    }
+
+    private static func encode(_ values: [String?]) -> ByteBuffer {
+        values.reduce(into: ByteBuffer()) { packet, value in
+            if let value { packet.writeLengthEncodedString(value) } else { packet.writeInteger(UInt8(0xFB)) }
         }
-        packet.clear()
-        ServerReply.writeEOF(to: &packet)
-        emit(packet)
     }
 }
 
-/// Reads the answer to one COM_QUERY, packet by packet.
+/// Reads the response to one COM_QUERY, packet by packet.
 struct QueryAnswerReader {
     enum Answer: Equatable {
         case rows(TextResultSet)
@@ -59,25 +51,26 @@ struct QueryAnswerReader {
 
     /// Consumes the next packet, and returns the result once it is complete. An OK packet is an empty result set.
     mutating func receive(_ payload: ByteBuffer) throws(WireError) -> Answer? {
-        let reply = try ServerReply(payload)
-        if case .error(let error) = reply { return .error(error) }
+        guard let first = payload.firstByte else { throw WireError.malformed("empty answer") }
+        if first == 0xFF { return .error(try ServerError(payload)) }
+        let isEOF = first == 0xFE && payload.readableBytes < 9
         switch state {
         case .first:
-            if case .ok = reply { return .rows(set) }
+            if first == 0x00 { return .rows(set) }
             var bytes = payload
             guard let count = bytes.readLengthEncodedInteger(), (1...UInt64(Self.columnsMax)).contains(count) else {
-                throw WireError(.unexpected("answer to a query"))
+                throw WireError.unexpected("answer to a query")
             }
             state = .columns(left: Int(count))
         case .columns(let left):
             set.columns.append(try Self.columnName(payload))
             state = left > 1 ? .columns(left: left - 1) : .columnsEnd
         case .columnsEnd:
-            guard reply == .eof else { throw WireError(.malformed("result set: no EOF after the columns")) }
+            guard isEOF else { throw WireError.malformed("result set: no EOF after the columns") }
             state = .rows
         case .rows:
-            if case .eof = reply { return .rows(set) }
-            guard set.rows.count < Self.rowsMax else { throw WireError(.unexpected("result set of many rows")) }
+            if isEOF { return .rows(set) }
+            guard set.rows.count < Self.rowsMax else { throw WireError.unexpected("result set of many rows") }
             set.rows.append(try row(payload))
         }
         return nil
@@ -85,8 +78,8 @@ struct QueryAnswerReader {
 
     private static func columnName(_ payload: ByteBuffer) throws(WireError) -> String {
         var bytes = payload
-        for _ in 0..<4 where bytes.readLengthEncodedSlice() == nil { throw WireError(.malformed("column")) }
-        guard let name = bytes.readLengthEncodedString() else { throw WireError(.malformed("column")) }
+        for _ in 0..<4 where bytes.readLengthEncodedSlice() == nil { throw WireError.malformed("column") }
+        guard let name = bytes.readLengthEncodedString() else { throw WireError.malformed("column") }
         return name
     }
 
@@ -94,13 +87,13 @@ struct QueryAnswerReader {
         var bytes = payload
         var values: [String?] = []
         for _ in set.columns {
-            if bytes.getInteger(at: bytes.readerIndex, as: UInt8.self) == 0xFB {
+            if bytes.firstByte == 0xFB {
                 bytes.moveReaderIndex(forwardBy: 1)
                 values.append(nil)
             } else if let value = bytes.readLengthEncodedString() {
                 values.append(value)
             } else {
-                throw WireError(.malformed("row"))
+                throw WireError.malformed("row")
             }
         }
         return values

@@ -49,14 +49,9 @@ struct ArtificialEvents {
     ) -> ByteBuffer {
         var body = ByteBuffer()
         write(&body)
-        let length = BinlogEventHeader.bytes + body.readableBytes + BinlogEventHeader.checksumBytes
+        let header = BinlogEventHeader(type: type, serverID: serverID, logPosition: logPosition, flags: flags)
         var event = ByteBuffer()
-        event.reserveCapacity(length)
-        BinlogEventHeader(
-            type: type, serverID: serverID, length: UInt32(length), logPosition: logPosition, flags: flags
-        ).write(to: &event)
-        event.writeImmutableBuffer(body)
-        event.writeInteger(EventChecksum.of(event), endianness: .little)
+        event.writeEvent(header, body: body)
         return event
     }
 

@@ -108,9 +108,8 @@ public final class BinlogReplicaSession: @unchecked Sendable {  // all state is 
         eventLoop.assertInEventLoop()
         guard !isClosed else { return }
         if packetizer.isAtBoundary {
-            var payload = channel.allocator.buffer(capacity: 64)
-            ServerError(code: code, sqlState: sqlState, message: message).write(to: &payload)
-            pending.writePacket(payload, sequence: packetizer.sequence)
+            let error = ServerError(code: code, sqlState: sqlState, message: message)
+            pending.writePacket(error.payload, sequence: packetizer.sequence)
             flush()
         }
         close()

@@ -109,8 +109,7 @@ public final class BinlogServer: @unchecked Sendable {  // all state is confined
 
     /// Ends all sessions and stops listening.
     public func close() -> EventLoopFuture<Void> {
-        eventLoop.assertInEventLoop()
-        for connection in connections.values { connection.close() }
+        disconnectAll()
         guard let listener else { return eventLoop.makeSucceededVoidFuture() }
         self.listener = nil
         return listener.close()
@@ -125,7 +124,7 @@ public final class BinlogServer: @unchecked Sendable {  // all state is confined
     func accept(_ channel: any Channel) throws {
         guard connections.count < configuration.connectionsMax else {
             configuration.logger.warning("the relay refuses a connection: \(connections.count) are open")
-            throw WireError(.unexpected("connection beyond the limit"))
+            throw WireError.unexpected("connection beyond the limit")
         }
         repeat { lastConnectionID &+= 1 } while lastConnectionID == 0 || connections[lastConnectionID] != nil
         let connection = ReplicaConnection(server: self, channel: channel, connectionID: lastConnectionID)

@@ -62,8 +62,8 @@ struct EventPacketizer {
 
     private mutating func beginEvent(_ header: BinlogEventHeader, to output: inout ByteBuffer) throws(WireError) {
         let length = Int(header.length)
-        guard length >= BinlogEventHeader.bytes + BinlogEventHeader.checksumBytes else {
-            throw WireError(.malformed("\(header.type) of \(length) bytes"))
+        guard length >= BinlogEvent.bytesMin else {
+            throw WireError.malformed("\(header.type) of \(length) bytes")
         }
         self.header = header
         eventBytesLeft = length

@@ -1,13 +1,8 @@
 import ClusterCore
+import Glibc
 import Logging
 import NIOCore
 import TLS
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Darwin)
-    import Darwin
-#endif
 
 /// One connection to a ``BinlogServer``: login, commands, stream.
 final class ReplicaConnection: ChannelInboundHandler {
@@ -45,9 +40,7 @@ final class ReplicaConnection: ChannelInboundHandler {
 
     func channelActive(context: ChannelHandlerContext) {
         guard case .login(let login) = state else { return }
-        var greeting = ByteBuffer()
-        login.greeting.write(to: &greeting)
-        send([greeting], after: 255)
+        send([login.greeting.payload], after: 255)
         loginLimit = context.eventLoop.assumeIsolated().scheduleTask(in: TimeAmount(server.configuration.loginTimeout))
         {
             [self] in
@@ -97,30 +90,30 @@ final class ReplicaConnection: ChannelInboundHandler {
         case .login(var login):
             let step = try login.receive(packet.payload)
             state = .login(login)
-            try continueLogin(step, after: packet.sequence)
+            continueLogin(step, after: packet.sequence)
         case .commands(var commands):
             let reply = commands.receive(packet.payload, unixTime: time(nil))
             state = .commands(commands)
             answer(reply, after: packet.sequence)
         case .streaming:
             // No semi-sync ACKs are requested, so the only packet to expect during the dump is COM_QUIT.
-            if packet.payload.getInteger(at: packet.payload.readerIndex, as: UInt8.self) == Command.quit { close() }
+            if packet.payload.firstByte == Command.quit { close() }
         case .closed: break
         }
     }
 
-    private func continueLogin(_ step: ServerLogin.Step, after sequence: UInt8) throws(WireError) {
+    private func continueLogin(_ step: ServerLogin.Step, after sequence: UInt8) {
         switch step {
         case .send(let payload): send([payload], after: sequence)
         case .encrypt: beginTLS()
         case .accepted:
             state = .commands(ReplicaCommands(serverID: server.configuration.serverID))
-            sendOK(after: sequence)
+            send([ServerReply.ok], after: sequence)
         case .refused(let error):
             let isExpected = NIODeadline.now() < server.expectsOldLoginUntil
             server.configuration.logger.log(
                 level: isExpected ? .debug : .warning, "the relay refuses a login: \(error)")
-            sendError(error, after: sequence)
+            send([error.payload], after: sequence)
             close()
         }
     }
@@ -140,18 +133,15 @@ final class ReplicaConnection: ChannelInboundHandler {
 
     private func answer(_ reply: ReplicaCommands.Reply, after sequence: UInt8) {
         switch reply {
-        case .ok: sendOK(after: sequence)
-        case .rows(let set):
-            var payloads: [ByteBuffer] = []
-            set.write(allocator: channel.allocator) { payloads.append($0) }
-            send(payloads, after: sequence)
-        case .error(let error): sendError(error, after: sequence)
+        case .ok: send([ServerReply.ok], after: sequence)
+        case .rows(let set): send(set.payloads, after: sequence)
+        case .error(let error): send([error.payload], after: sequence)
         case .kill(let connectionID):
             if server.kill(connectionID) {
-                sendOK(after: sequence)
+                send([ServerReply.ok], after: sequence)
             } else {
                 let message = "Unknown thread id: \(connectionID)"
-                sendError(ServerError(code: 1094, sqlState: "HY000", message: message), after: sequence)
+                send([ServerError(code: 1094, sqlState: "HY000", message: message).payload], after: sequence)
             }
         case .stream(let request):
             let session = BinlogReplicaSession(
@@ -162,18 +152,6 @@ final class ReplicaConnection: ChannelInboundHandler {
                 server, opened: session, at: session.position, replicaServerID: session.replicaServerID)
         case .quit: close()
         }
-    }
-
-    private func sendOK(after sequence: UInt8) {
-        var payload = ByteBuffer()
-        ServerReply.writeOK(to: &payload)
-        send([payload], after: sequence)
-    }
-
-    private func sendError(_ error: ServerError, after sequence: UInt8) {
-        var payload = ByteBuffer()
-        error.write(to: &payload)
-        send([payload], after: sequence)
     }
 
     private func send(_ payloads: [ByteBuffer], after sequence: UInt8) {

@@ -21,9 +21,6 @@ struct ServerLogin {
     let greeting: HandshakeV10
     private var state: State
 
-    /// A request for TLS is a handshake response that ends before the user name.
-    private static let tlsRequestBytes = 32
-
     init(_ credentials: Credentials, serverVersion: String, connectionID: UInt32, requiresTLS: Bool = false) {
         self.credentials = credentials
         state = requiresTLS ? .awaitingTLS : .greeted
@@ -40,9 +37,7 @@ struct ServerLogin {
     mutating func receive(_ payload: ByteBuffer) throws(WireError) -> Step {
         switch state {
         case .awaitingTLS:
-            let flags = payload.getInteger(at: payload.readerIndex, endianness: .little, as: UInt32.self) ?? 0
-            guard payload.readableBytes == Self.tlsRequestBytes, Capabilities(rawValue: UInt64(flags)).contains(.tls)
-            else {
+            guard HandshakeResponse.isTLSRequest(payload) else {
                 return .refused(
                     ServerError(code: 3159, sqlState: "HY000", message: "The relay requires TLS (relay.tls)"))
             }
@@ -52,9 +47,7 @@ struct ServerLogin {
             let response = try HandshakeResponse(payload)
             guard response.plugin == nil || response.plugin == NativePassword.plugin else {
                 state = .switched(user: response.user)
-                var request = ByteBuffer()
-                AuthenticationSwitch(plugin: NativePassword.plugin, data: greeting.salt).write(to: &request)
-                return .send(request)
+                return .send(AuthenticationSwitch(plugin: NativePassword.plugin, data: greeting.salt).payload)
             }
             return verify(user: response.user, reply: response.authentication)
         case .switched(let user): return verify(user: user, reply: Array(buffer: payload))

@@ -51,8 +51,6 @@ public struct BinlogSourceError: Error, Sendable, Equatable, CustomStringConvert
         self.server = server
     }
 
-    init(_ error: WireError) { self.init(.protocolViolation, error.description) }
-
     public var description: String {
         let words = server.map { ": \($0)" } ?? ""
         return "\(message)\(words). \(remedy)"
@@ -114,7 +112,12 @@ extension BinlogSourceError {
             return .positionUnknown
         }
         if message.contains("Could not find GTID state") || message.contains("purged") { return .positionPurged }
-        if message.contains("log is not open") || message.contains("Binary log is not open") { return .binlogOff }
+        if message.contains("log is not open") { return .binlogOff }
         return .serverError
     }
+}
+
+/// Evaluates a decoding step, and reports its failure as a protocol violation by the server.
+func decoding<Value>(_ step: @autoclosure () throws -> Value) throws(BinlogSourceError) -> Value {
+    do { return try step() } catch { throw BinlogSourceError(.protocolViolation, "\(error)") }
 }

@@ -54,9 +54,7 @@ extension BinlogSource {
     private func receiveHandshake(_ bytes: ByteBuffer) throws(BinlogSourceError) {
         if inbound.readableBytes == 0 { inbound = bytes } else { inbound.writeImmutableBuffer(bytes) }
         while handshake != nil {
-            let packet: Packet?
-            do throws(WireError) { packet = try packets.next(from: &inbound) } catch { throw BinlogSourceError(error) }
-            guard let packet else { return }
+            guard let packet = try decoding(packets.next(from: &inbound)) else { return }
             try advanceHandshake(packet)
         }
         let rest = inbound
@@ -78,11 +76,7 @@ extension BinlogSource {
                 send(response, sequence: sequence &+ 1)
             case .loggedIn(let id):
                 connectionID = id
-                let replication = DumpHandshake(
-                    .init(
-                        serverID: configuration.serverID, start: configuration.start,
-                        semiSync: configuration.semiSync, gtidStrictMode: configuration.gtidStrictMode,
-                        heartbeat: configuration.heartbeat))
+                let replication = DumpHandshake(configuration)
                 handshake = .replication(replication)
                 send(replication.begin(), sequence: 0)
             }
@@ -119,9 +113,7 @@ extension BinlogSource {
     }
 
     private func send(_ payload: ByteBuffer, sequence: UInt8) {
-        var packet = channel.allocator.buffer(capacity: payload.readableBytes + PacketFraming.headerBytes)
-        packet.writePacket(payload, sequence: sequence)
-        channel.writeAndFlush(packet, promise: nil)
+        channel.writeAndFlush(payload.framed(sequence: sequence), promise: nil)
     }
 
     /// Closes the connection and reports the error. Later calls have no effect.

@@ -9,15 +9,11 @@ struct ClientLogin {
         case encrypt(request: ByteBuffer, response: ByteBuffer, sequence: UInt8)
         case loggedIn(connectionID: UInt32)
     }
-    private enum State {
-        case greeting
-        case result
-    }
 
     private let credentials: Credentials
     private let usesTLS: Bool
-    private var state = State.greeting
-    private var connectionID: UInt32 = 0
+    /// The thread id from the server's greeting; nil until that arrives.
+    private var connectionID: UInt32?
 
     init(_ credentials: Credentials, usesTLS: Bool = false) {
         self.credentials = credentials
@@ -25,17 +21,20 @@ struct ClientLogin {
     }
 
     mutating func receive(_ packet: Packet) throws(BinlogSourceError) -> Step {
-        switch state {
-        case .greeting: try answerGreeting(packet)
-        case .result: try handleResult(packet)
+        // A server that is full or blocks this host sends an error even instead of its greeting.
+        if packet.payload.firstByte == 0xFF { throw .login(try decoding(ServerError(packet.payload))) }
+        guard let connectionID else { return try answerGreeting(packet) }
+        switch packet.payload.firstByte {
+        case 0x00: return .loggedIn(connectionID: connectionID)
+        case 0xFE:
+            let request = try decoding(AuthenticationSwitch(packet.payload))
+            return .send(try answer(request), sequence: packet.sequence &+ 1)
+        default: throw BinlogSourceError(.protocolViolation, "unexpected answer to the login")
         }
     }
 
     private mutating func answerGreeting(_ packet: Packet) throws(BinlogSourceError) -> Step {
-        // A server that is full or blocks this host sends an error instead of its greeting.
-        try throwIfError(packet.payload)
-        let greeting: HandshakeV10
-        do throws(WireError) { greeting = try HandshakeV10(packet.payload) } catch { throw BinlogSourceError(error) }
+        let greeting = try decoding(HandshakeV10(packet.payload))
         guard greeting.capabilities.isSuperset(of: [.protocol41, .pluginAuthentication]) else {
             throw BinlogSourceError(.protocolViolation, "\(greeting.serverVersion) is too old a server")
         }
@@ -43,7 +42,6 @@ struct ClientLogin {
             throw BinlogSourceError(.tlsFailed, "the server offers no TLS")
         }
         connectionID = greeting.connectionID
-        state = .result
         let isNative = greeting.plugin == NativePassword.plugin
         var response = HandshakeResponse(
             capabilities: [
@@ -54,28 +52,8 @@ struct ClientLogin {
             authentication: isNative ? NativePassword.reply(password: credentials.password, salt: greeting.salt) : [],
             plugin: NativePassword.plugin)
         if usesTLS { response.capabilities = response.capabilities.union(.tls) }
-        var payload = ByteBuffer()
-        response.write(to: &payload)
-        guard usesTLS else { return .send(payload, sequence: packet.sequence &+ 1) }
-        var request = ByteBuffer()
-        response.writeTLSRequest(to: &request)
-        return .encrypt(request: request, response: payload, sequence: packet.sequence &+ 1)
-    }
-
-    private func handleResult(_ packet: Packet) throws(BinlogSourceError) -> Step {
-        try throwIfError(packet.payload)
-        switch packet.payload.getInteger(at: packet.payload.readerIndex, as: UInt8.self) {
-        case 0x00: return .loggedIn(connectionID: connectionID)
-        case 0xFE:
-            let request: AuthenticationSwitch
-            do throws(WireError) {
-                request = try AuthenticationSwitch(packet.payload)
-            } catch {
-                throw BinlogSourceError(error)
-            }
-            return .send(try answer(request), sequence: packet.sequence &+ 1)
-        default: throw BinlogSourceError(.protocolViolation, "unexpected answer to the login")
-        }
+        guard usesTLS else { return .send(response.payload, sequence: packet.sequence &+ 1) }
+        return .encrypt(request: response.tlsRequest, response: response.payload, sequence: packet.sequence &+ 1)
     }
 
     private func answer(_ request: AuthenticationSwitch) throws(BinlogSourceError) -> ByteBuffer {
@@ -89,12 +67,5 @@ struct ClientLogin {
             throw BinlogSourceError(
                 .authenticationUnsupported, "account \(credentials.user) logs in with \(request.plugin)")
         }
-    }
-
-    private func throwIfError(_ payload: ByteBuffer) throws(BinlogSourceError) {
-        guard payload.getInteger(at: payload.readerIndex, as: UInt8.self) == 0xFF else { return }
-        let error: ServerError
-        do throws(WireError) { error = try ServerError(payload) } catch { throw BinlogSourceError(error) }
-        throw .login(error)
     }
 }

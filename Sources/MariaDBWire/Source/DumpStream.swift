@@ -85,7 +85,7 @@ struct DumpStream {
     // MARK: The start of a packet
 
     private mutating func readPacketStart() throws(BinlogSourceError) -> Bool {
-        guard let status = inbound.getInteger(at: inbound.readerIndex, as: UInt8.self) else { return false }
+        guard let status = inbound.firstByte else { return false }
         guard status == 0x00 else { return try readFarewell(status) }
         let prefixBytes = semiSync ? 3 : 1
         guard frameBytesLeft >= prefixBytes + BinlogEventHeader.bytes else {
@@ -96,7 +96,7 @@ struct DumpStream {
         let ackWanted = semiSync ? try readSemiSyncFlag(at: start + 1) : false
         let length = Int(header.length)
         let frameEventBytes = frameBytesLeft - prefixBytes
-        guard length >= BinlogEventHeader.bytes + BinlogEventHeader.checksumBytes,
+        guard length >= BinlogEvent.bytesMin,
             frameContinues ? length >= frameEventBytes : length == frameEventBytes
         else { throw Self.violation("event of \(length) bytes in a packet of \(frameEventBytes)") }
 
@@ -105,8 +105,8 @@ struct DumpStream {
             guard inbound.readableBytes >= prefixBytes + length else { return false }
             inbound.moveReaderIndex(forwardBy: prefixBytes)
             frameBytesLeft = 0
-            guard let whole = inbound.readSlice(length: length) else { return false }
-            try handleControl(header, whole, ackWanted: ackWanted)
+            guard let event = inbound.readSlice(length: length) else { return false }
+            try handleControl(BinlogEvent(header: header, bytes: event), ackWanted: ackWanted)
         } else {
             inbound.moveReaderIndex(forwardBy: prefixBytes)
             frameBytesLeft -= prefixBytes
@@ -127,10 +127,7 @@ struct DumpStream {
         guard frameBytesLeft <= Self.controlBytesMax else { throw Self.violation("packet of status \(status)") }
         guard let payload = inbound.getSlice(at: inbound.readerIndex, length: frameBytesLeft) else { return false }
         switch status {
-        case 0xFF:
-            let error: ServerError
-            do throws(WireError) { error = try ServerError(payload) } catch { throw BinlogSourceError(error) }
-            throw .replication(error)
+        case 0xFF: throw .replication(try decoding(ServerError(payload)))
         case 0xFE: throw BinlogSourceError(.disconnected, "the server ended the stream")
         default: throw Self.violation("packet of status \(status)")
         }
@@ -145,14 +142,9 @@ struct DumpStream {
         }
     }
 
-    private mutating func handleControl(
-        _ header: BinlogEventHeader, _ event: ByteBuffer, ackWanted: Bool
-    ) throws(BinlogSourceError) {
-        try verify(header, event)
-        let bodyBytes = event.readableBytes - BinlogEventHeader.bytes - BinlogEventHeader.checksumBytes
-        guard let body = event.getSlice(at: event.readerIndex + BinlogEventHeader.bytes, length: bodyBytes) else {
-            throw Self.violation("short \(header.type)")
-        }
+    private mutating func handleControl(_ event: BinlogEvent, ackWanted: Bool) throws(BinlogSourceError) {
+        try verify(event)
+        let (header, body) = (event.header, event.body)
         switch header.type {
         case .rotate:
             guard let rotate = RotateEvent(body: body) else { throw Self.violation("malformed ROTATE event") }
@@ -168,29 +160,26 @@ struct DumpStream {
             guard format.checksum == .crc32 else {
                 throw BinlogSourceError(.checksumsOff, "binlog file \(assembler.file) has no checksums")
             }
-            formatDescription = ByteBuffer(bytes: event.readableBytesView)
+            formatDescription = ByteBuffer(bytes: event.bytes.readableBytesView)
             assembler.advance(to: header.logPosition)
         default:
             guard let gtid = GTIDEvent(header: header, body: body) else { throw Self.violation("malformed GTID event") }
-            do throws(WireError) { try assembler.begin(gtid) } catch { throw BinlogSourceError(error) }
-            assembler.beginEvent(length: event.readableBytes)
-            event.withUnsafeReadableBytes { assembler.append($0) }
+            try decoding(assembler.begin(gtid))
+            assembler.beginEvent(length: event.bytes.readableBytes)
+            event.bytes.withUnsafeReadableBytes { assembler.append($0) }
             assembler.endEvent(header, ackWanted: ackWanted)
         }
     }
 
-    private func verify(_ header: BinlogEventHeader, _ event: ByteBuffer) throws(BinlogSourceError) {
-        guard let summed = event.getSlice(at: event.readerIndex, length: event.readableBytes - 4),
-            let trailer = event.getInteger(at: event.writerIndex - 4, endianness: .little, as: UInt32.self)
-        else { throw Self.violation("short \(header.type)") }
-        var checked = summed
-        if header.type == .formatDescription {
+    private func verify(_ event: BinlogEvent) throws(BinlogSourceError) {
+        var checked = event
+        if event.header.type == .formatDescription {
             // The checksum of a FORMAT_DESCRIPTION event is computed with the in-use flag cleared, whatever the header
             // says.
-            let flags = header.flags & ~BinlogEventHeader.inUseFlag
-            checked.setInteger(flags, at: checked.readerIndex + 17, endianness: .little)
+            let flags = event.header.flags & ~BinlogEventHeader.inUseFlag
+            checked.bytes.setInteger(flags, at: event.bytes.readerIndex + 17, endianness: .little)
         }
-        guard EventChecksum.of(checked) == trailer else { throw corrupt(header) }
+        guard checked.hasValidChecksum else { throw corrupt(event.header) }
     }
 
     // MARK: Streamed events

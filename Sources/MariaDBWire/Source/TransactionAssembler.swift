@@ -53,7 +53,7 @@ final class TransactionAssembler {
     /// A new transaction begins with this GTID event, which is complete.
     func begin(_ event: GTIDEvent) throws(WireError) {
         if let group {
-            throw WireError(.unexpected("GTID \(event.gtid) before the end of \(group.gtid)"))
+            throw WireError.unexpected("GTID \(event.gtid) before the end of \(group.gtid)")
         }
         group = Group(gtid: event.gtid, isStandalone: event.flags.contains(.standalone))
     }

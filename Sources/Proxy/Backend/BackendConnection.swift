@@ -48,7 +48,7 @@ extension ServerError {
 
 /// One connection to a database for one client. It logs in, runs the proxy's internal statements, and forwards the
 /// client's commands and their responses unparsed. Confined to its event loop.
-final class BackendConnection: ChannelInboundHandler, @unchecked Sendable {  // all state is confined to the loop
+final class BackendConnection: ChannelInboundHandler, FlushOwner, @unchecked Sendable {  // confined to the loop
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
 
@@ -76,15 +76,15 @@ final class BackendConnection: ChannelInboundHandler, @unchecked Sendable {  // 
     /// Received bytes that cannot be parsed until more arrive.
     private var pending: ByteBuffer?
     private var running: Internal?
-    private var onRunningLost: (() -> Void)?
     private var replySequence: UInt8 = 0
-    private var owesFlush = false
+    var owesFlush = false
 
     private struct Internal {
         var shape: ResponseShape
         var reader: ResponseReader
-        var bytes: ByteBuffer
+        var bytes = ByteBuffer()
         var then: (InternalAnswer) -> Void
+        var ifLost: (() -> Void)?
     }
 
     init(
@@ -113,7 +113,7 @@ final class BackendConnection: ChannelInboundHandler, @unchecked Sendable {  // 
 
     /// Whether the connection is idle and clean, so that another client may log in on it.
     var isReusable: Bool {
-        isReady && !isEnded && running == nil && pending == nil && header == nil && login.earlier != nil
+        isReady && !isEnded && running == nil && pending == nil && header == nil && login.greeting != nil
     }
 
     /// Directs all further events of this connection to a new delegate.
@@ -122,14 +122,14 @@ final class BackendConnection: ChannelInboundHandler, @unchecked Sendable {  // 
         setReading(true)
     }
 
-    func fits(_ login: BackendLogin) -> Bool { self.login.earlier.map(login.fits) ?? false }
+    func fits(_ login: BackendLogin) -> Bool { login.fits(self.login) }
 
     /// The address that the database sees; nil before there is a connection.
     var visibleAddress: String? { seenAddress ?? context?.channel.localAddress?.ipAddress }
 
     /// Logs another client in with COM_CHANGE_USER. The new delegate gets the same callbacks as for a first login.
     func begin(_ login: BackendLogin, owner: any BackendOwner) {
-        guard let earlier = self.login.earlier else { return }
+        let earlier = self.login
         self.login = login
         self.owner = owner
         isReady = false
@@ -148,24 +148,13 @@ final class BackendConnection: ChannelInboundHandler, @unchecked Sendable {  // 
     func flush() { context?.flush() }
 
     private func send(payload: ByteBuffer, sequence: UInt8 = 0) {
-        var packet = ByteBuffer()
-        packet.writePacket(payload, sequence: sequence)
-        send(packet)
+        send(payload.framed(sequence: sequence))
         flush()
     }
 
     /// COM_STMT_CLOSE, which has no answer.
     func closeStatement(_ id: UInt32) {
-        var payload = ByteBuffer(bytes: [Command.closeStatement])
-        payload.writeInteger(id, endianness: .little)
-        send(payload: payload)
-    }
-
-    /// Defers the flush to the end of the current event loop tick.
-    func flushSoon(in round: FlushRound) {
-        guard !owesFlush else { return }
-        owesFlush = true
-        round.add(self)
+        send(payload: .command(Command.closeStatement, ByteBuffer(integer: id, endianness: .little)))
     }
 
     /// Forwards the client's response to the database's authentication challenge.
@@ -181,9 +170,8 @@ final class BackendConnection: ChannelInboundHandler, @unchecked Sendable {  // 
         ifLost: (() -> Void)? = nil
     ) {
         precondition(running == nil, "two statements of the proxy at once")
-        onRunningLost = ifLost
         running = Internal(
-            shape: shape, reader: ResponseReader(shape, capabilities: capabilities), bytes: ByteBuffer(), then: then)
+            shape: shape, reader: ResponseReader(shape, capabilities: capabilities), then: then, ifLost: ifLost)
         send(payload: payload)
     }
 
@@ -222,8 +210,8 @@ final class BackendConnection: ChannelInboundHandler, @unchecked Sendable {  // 
         guard !isEnded else { return }
         isEnded = true
         isReady = false
-        running = nil
-        onRunningLost.take()?()
+        let interrupted = running.take()
+        interrupted?.ifLost?()
         let owner = owner
         self.owner = nil
         context?.close(promise: nil)
@@ -259,8 +247,7 @@ final class BackendConnection: ChannelInboundHandler, @unchecked Sendable {  // 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         guard !isEnded else { return }
         var bytes = unwrapInboundIn(data)
-        if var held = pending {
-            pending = nil
+        if var held = pending.take() {
             held.writeBuffer(&bytes)
             bytes = held
         }
@@ -310,7 +297,8 @@ final class BackendConnection: ChannelInboundHandler, @unchecked Sendable {  // 
                 switch login.receive(packet) {
                 case .send(let payload, let sequence):
                     send(payload: payload, sequence: sequence)
-                case .encrypt(let request, let sequence): return encrypt(request, sequence, rest: bytes)
+                case .encrypt(let request, let response, let sequence):
+                    return encrypt(request, response, sequence, rest: bytes)
                 case .ask(let payload, let sequence):
                     replySequence = sequence
                     owner?.backend(self, asks: payload)
@@ -324,19 +312,17 @@ final class BackendConnection: ChannelInboundHandler, @unchecked Sendable {  // 
         } catch { end(.lost("\(error)")) }
     }
 
-    private func encrypt(_ request: ByteBuffer, _ sequence: UInt8, rest: ByteBuffer) {
+    private func encrypt(_ request: ByteBuffer, _ response: ByteBuffer, _ sequence: UInt8, rest: ByteBuffer) {
         // A server sends nothing between its greeting and the TLS handshake, so any such bytes were injected.
         guard let tls, let context, rest.readableBytes == 0 else { return end(.lost("bytes before TLS")) }
         send(payload: request, sequence: sequence)
         isNegotiatingTLS = true
         do { try tls.encrypt(context, to: address) } catch { return end(.said(.withoutTLS("\(error)"), atLogin: true)) }
-        send(payload: login.encrypted(), sequence: sequence &+ 1)
+        send(payload: response, sequence: sequence &+ 1)
     }
 
     private func receiveInternal(_ bytes: inout ByteBuffer) {
-        guard var now = running else { return }
-        running = nil
-        var isDone = false
+        guard var now = running.take() else { return }
         var broken: String?
         let taken = bytes.withUnsafeReadableBytes { view in
             var position = 0
@@ -351,21 +337,11 @@ final class BackendConnection: ChannelInboundHandler, @unchecked Sendable {  // 
             return position
         }
         if let part = bytes.readSlice(length: taken) { now.bytes.writeImmutableBuffer(part) }
-        isDone = now.reader.isEnded
+        running = now
         if let broken { return end(.lost("an answer to the proxy makes no sense: \(broken)")) }
         guard now.bytes.readableBytes <= Self.internalBytesMax else { return end(.lost("an answer that is too long")) }
-        guard isDone else {
-            running = now
-            return
-        }
-        onRunningLost = nil
-        now.then(InternalAnswer(now.bytes, shape: now.shape, capabilities: capabilities))
-    }
-}
-
-extension BackendConnection: FlushOwner {
-    func flushNow() {
-        owesFlush = false
-        flush()
+        guard now.reader.isEnded else { return }
+        running = nil
+        now.then(.decode(now.bytes, shape: now.shape, capabilities: capabilities))
     }
 }

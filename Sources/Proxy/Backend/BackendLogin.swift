@@ -5,8 +5,8 @@ import NIOCore
 struct BackendLogin {
     enum Step: Equatable {
         case send(ByteBuffer, sequence: UInt8)
-        /// Send this SSL request in plain text, start TLS, then send ``BackendLogin/encrypted()``.
-        case encrypt(ByteBuffer, sequence: UInt8)
+        /// Send the SSL `request` in plain text, start TLS, and send `response` with the next sequence number.
+        case encrypt(request: ByteBuffer, response: ByteBuffer, sequence: UInt8)
         /// Relay this authentication challenge to the client, and its response to ``BackendConnection/reply(_:)``.
         case ask(ByteBuffer, sequence: UInt8)
         case loggedIn
@@ -14,20 +14,10 @@ struct BackendLogin {
         case broken(String)
     }
 
-    private enum State { case greeting, result }
-
-    /// The result of a pooled connection's previous login: the greeting, the negotiated capabilities and the last salt.
-    struct Earlier {
-        var greeting: HandshakeV10
-        var capabilities: Capabilities
-        var salt: [UInt8]
-    }
-
     /// The client's handshake response. Its authentication data is replaced for each database.
     private var response: HandshakeResponse
     private let secret: BackendSecret
     private let isEncrypted: Bool
-    private var state = State.greeting
     private(set) var greeting: HandshakeV10?
     private var salt: [UInt8] = []
     /// The negotiated capabilities. They follow the client's, so that packets can be forwarded unchanged.
@@ -45,13 +35,10 @@ struct BackendLogin {
 
     mutating func receive(_ packet: Packet) -> Step {
         do throws(WireError) {
-            if packet.payload.getInteger(at: packet.payload.readerIndex, as: UInt8.self) == 0xFF {
+            if packet.payload.firstByte == 0xFF {
                 return .refused(try ServerError(packet.payload))
             }
-            switch state {
-            case .greeting: return try answer(packet)
-            case .result: return try result(packet)
-            }
+            return try greeting == nil ? answer(packet) : result(packet)
         } catch { return .broken("\(error)") }
     }
 
@@ -66,23 +53,11 @@ struct BackendLogin {
         response.capabilities = isEncrypted ? capabilities.union(.tls) : capabilities
         response.plugin = NativePassword.plugin
         response.authentication = secret.nativeReply(salt: greeting.salt)
-        state = .result
-        guard isEncrypted else { return .send(answer(), sequence: packet.sequence &+ 1) }
+        guard isEncrypted else { return .send(response.payload, sequence: packet.sequence &+ 1) }
         guard greeting.capabilities.contains(.tls) else {
             return .refused(.withoutTLS("it offers none; give it the options ssl_cert and ssl_key"))
         }
-        var request = ByteBuffer()
-        response.writeTLSRequest(to: &request)
-        return .encrypt(request, sequence: packet.sequence &+ 1)
-    }
-
-    /// The handshake response to send inside TLS, with the sequence number after that of the SSL request.
-    func encrypted() -> ByteBuffer { answer() }
-
-    private func answer() -> ByteBuffer {
-        var payload = ByteBuffer()
-        response.write(to: &payload)
-        return payload
+        return .encrypt(request: response.tlsRequest, response: response.payload, sequence: packet.sequence &+ 1)
     }
 
     private func agreed(_ greeting: HandshakeV10) -> Capabilities {
@@ -98,21 +73,18 @@ struct BackendLogin {
 
     // MARK: Login on a pooled connection
 
-    var earlier: Earlier? { greeting.map { Earlier(greeting: $0, capabilities: capabilities, salt: salt) } }
-
     /// Whether a pooled connection has the same capabilities that this login would negotiate on a new one.
-    func fits(_ earlier: Earlier) -> Bool {
-        secret != .relayed
-            && agreed(earlier.greeting).subtracting(.connectWithDatabase)
-                == earlier.capabilities.subtracting(.connectWithDatabase)
+    func fits(_ earlier: BackendLogin) -> Bool {
+        guard let greeting = earlier.greeting, secret != .relayed else { return false }
+        return agreed(greeting).subtracting(.connectWithDatabase)
+            == earlier.capabilities.subtracting(.connectWithDatabase)
     }
 
     /// The COM_CHANGE_USER payload that starts this login on a pooled connection. Pass the response to ``receive(_:)``.
-    mutating func changeUser(_ earlier: Earlier) -> ByteBuffer {
+    mutating func changeUser(_ earlier: BackendLogin) -> ByteBuffer {
         greeting = earlier.greeting
         capabilities = earlier.capabilities
         salt = earlier.salt
-        state = .result
         let reply = secret.nativeReply(salt: salt)
         var payload = ByteBuffer(bytes: [Command.changeUser])
         payload.writeNullTerminatedString(response.user)
@@ -128,7 +100,7 @@ struct BackendLogin {
     }
 
     private mutating func result(_ packet: Packet) throws(WireError) -> Step {
-        switch packet.payload.getInteger(at: packet.payload.readerIndex, as: UInt8.self) {
+        switch packet.payload.firstByte {
         case 0x00:
             flags = packet.payload.withUnsafeReadableBytes { StatusPacket($0)?.flags } ?? .autocommit
             return .loggedIn

@@ -10,7 +10,8 @@ import NIOCore
 final class BackendPool: BackendOwner, @unchecked Sendable {  // all state is confined to the loop
     private struct Parked {
         var connection: BackendConnection
-        var expiry: Scheduled<Void>
+        /// Nil while the connection's COM_RESET_CONNECTION is in flight.
+        var expiry: Scheduled<Void>?
     }
 
     /// How long an idle connection stays in the pool.
@@ -20,8 +21,6 @@ final class BackendPool: BackendOwner, @unchecked Sendable {  // all state is co
     private let eventLoop: any EventLoop
     /// The idle connections, reused last in, first out.
     private var parked: [Parked] = []
-    /// Connections whose COM_RESET_CONNECTION is in flight.
-    private var resetting: [ObjectIdentifier: BackendConnection] = [:]
     private var isClosed = false
 
     /// - Parameter connectionsMax: The pool's capacity; 0 disables pooling.
@@ -30,17 +29,18 @@ final class BackendPool: BackendOwner, @unchecked Sendable {  // all state is co
         self.eventLoop = eventLoop
     }
 
-    var count: Int { parked.count }
+    var count: Int { parked.count { $0.expiry != nil } }
 
     /// Takes over a connection that its session no longer needs.
     ///
     /// - Returns: False if the pool is full or the connection is not reusable. The caller then still owns it.
     func offer(_ connection: BackendConnection) -> Bool {
-        guard !isClosed, parked.count + resetting.count < connectionsMax, connection.isReusable else { return false }
+        guard !isClosed, parked.count < connectionsMax, connection.isReusable else { return false }
         connection.hand(to: self)
-        resetting[ObjectIdentifier(connection)] = connection
+        parked.append(Parked(connection: connection))
         connection.run(ByteBuffer(bytes: [Command.resetConnection]), shape: .onePacket) { [self] answer in
-            guard resetting.removeValue(forKey: ObjectIdentifier(connection)) != nil else { return }
+            guard let index = parked.lastIndex(where: { $0.connection === connection }) else { return }
+            parked.remove(at: index)
             if case .error = answer { return connection.close() }
             let expiry = eventLoop.scheduleTask(in: Self.lifetime) { [weak self] in
                 guard let self else { return }
@@ -53,9 +53,9 @@ final class BackendPool: BackendOwner, @unchecked Sendable {  // all state is co
 
     /// Removes a matching idle connection from the pool and passes ownership to the caller.
     func take(where fits: (BackendConnection) -> Bool) -> BackendConnection? {
-        guard let index = parked.lastIndex(where: { fits($0.connection) }) else { return nil }
+        guard let index = parked.lastIndex(where: { $0.expiry != nil && fits($0.connection) }) else { return nil }
         let one = parked.remove(at: index)
-        one.expiry.cancel()
+        one.expiry?.cancel()
         return one.connection
     }
 
@@ -64,12 +64,8 @@ final class BackendPool: BackendOwner, @unchecked Sendable {  // all state is co
         let useless = parked.filter { isUseless($0.connection) }
         parked.removeAll { isUseless($0.connection) }
         for one in useless {
-            one.expiry.cancel()
+            one.expiry?.cancel()
             one.connection.close()
-        }
-        for connection in Array(resetting.values) where isUseless(connection) {
-            resetting[ObjectIdentifier(connection)] = nil
-            connection.close()
         }
     }
 
@@ -92,7 +88,6 @@ final class BackendPool: BackendOwner, @unchecked Sendable {  // all state is co
     func backendPaused(_ backend: BackendConnection) {}
     func backendWritabilityChanged(_ backend: BackendConnection) {}
     func backend(_ backend: BackendConnection, ended reason: BackendEnd) {
-        resetting[ObjectIdentifier(backend)] = nil
         discard { $0 === backend }
     }
 }

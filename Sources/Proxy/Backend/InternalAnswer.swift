@@ -12,47 +12,28 @@ enum InternalAnswer: Equatable {
     case error(ServerError)
 
     /// - Parameter bytes: The complete response, as delimited by a ``ResponseReader``.
-    init(_ bytes: ByteBuffer, shape: ResponseShape, capabilities: Capabilities) {
+    static func decode(_ bytes: ByteBuffer, shape: ResponseShape, capabilities: Capabilities) -> InternalAnswer {
         var bytes = bytes
         var decoder = PacketDecoder(payloadBytesMax: BackendConnection.internalBytesMax)
         var payloads: [ByteBuffer] = []
         do throws(WireError) {
             while let packet = try decoder.next(from: &bytes) { payloads.append(packet.payload) }
-            for payload in payloads where payload.getInteger(at: payload.readerIndex, as: UInt8.self) == 0xFF {
-                self = .error(try ServerError(payload))
-                return
-            }
-        } catch {
-            self = .error(ServerError(code: 2027, sqlState: "HY000", message: "\(error)"))
-            return
+            if let error = payloads.first(where: { $0.firstByte == 0xFF }) { return .error(try ServerError(error)) }
+        } catch { return .error(ServerError(code: 2027, sqlState: "HY000", message: "\(error)")) }
+        guard var head = payloads.first else { return .value(nil) }
+        if shape == .prepared, let id: UInt32 = head.getInteger(at: head.readerIndex + 1, endianness: .little) {
+            return .prepared(statementID: id, definitions: definitions(payloads, capabilities))
         }
-        guard var head = payloads.first else {
-            self = .value(nil)
-            return
-        }
-        if shape == .prepared, let id = head.getInteger(at: head.readerIndex + 1, endianness: .little, as: UInt32.self)
-        {
-            self = .prepared(statementID: id, definitions: Self.definitions(payloads, capabilities))
-            return
-        }
-        let changes = Self.changes(head)
-        guard changes.isEmpty else {
-            self = .changes(changes)
-            return
-        }
+        let changes = Self.sessionChanges(in: head)
+        guard changes.isEmpty else { return .changes(changes) }
         guard let columns = head.readLengthEncodedInteger(), columns > 0, head.readableBytes <= 1 else {
-            self = .value(nil)
-            return
+            return .value(nil)
         }
         let row = 1 + Int(columns) + (capabilities.contains(.deprecateEOF) ? 0 : 1)
-        guard row < payloads.count - 1 else {
-            self = .value(nil)
-            return
-        }
-        self = .value(payloads[row].readLengthEncodedString())
+        return .value(row < payloads.count - 1 ? payloads[row].readLengthEncodedString() : nil)
     }
 
-    private static func changes(_ head: ByteBuffer) -> [SessionChange] {
+    private static func sessionChanges(in head: ByteBuffer) -> [SessionChange] {
         var changes: [SessionChange] = []
         head.withUnsafeReadableBytes { payload in
             guard payload.first == 0x00, let range = StatusPacket(payload)?.changes else { return }

@@ -6,14 +6,9 @@ struct ConnectionEnds: Hashable, Sendable {
     var sourcePort: UInt16
     var destination: IPAddress
     var destinationPort: UInt16
+}
 
-    init(source: IPAddress, sourcePort: UInt16, destination: IPAddress, destinationPort: UInt16) {
-        self.source = source
-        self.sourcePort = sourcePort
-        self.destination = destination
-        self.destinationPort = destinationPort
-    }
-
+extension ConnectionEnds {
     /// The endpoints of an accepted connection; nil if it is not TCP.
     init?(accepted channel: any Channel) {
         guard let remote = channel.remoteAddress, let local = channel.localAddress,

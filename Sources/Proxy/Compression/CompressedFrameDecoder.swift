@@ -62,18 +62,7 @@ struct CompressedFrameDecoder {
         // end marker.
         let roomBytes = min(claimed + 1, plainBytesMax)
         var plain = ByteBuffer()
-        var progress = Inflater.Progress(consumed: 0, produced: 0, isEnded: false)
-        let failure: CompressionError? = plain.writeWithFailure(minimumBytes: roomBytes) { output in
-            bytes.withUnsafeReadableBytes { view in
-                let input = UnsafeRawBufferPointer(rebasing: view.prefix(left))
-                let room = UnsafeMutableRawBufferPointer(rebasing: output.prefix(roomBytes))
-                do throws(CompressionError) {
-                    progress = try inflater.inflate(input, into: room)
-                    return (progress.produced, nil)
-                } catch { return (0, error) }
-            }
-        }
-        if let failure { throw failure }
+        let progress = try inflater.inflate(bytes, inputBytesMax: left, to: &plain, outputBytesMax: roomBytes)
         guard progress.produced <= claimed else { throw .damaged("more than the \(claimed) bytes that were claimed") }
         bytes.moveReaderIndex(forwardBy: progress.consumed)
         let (left, claimed) = (left - progress.consumed, claimed - progress.produced)
@@ -88,20 +77,5 @@ struct CompressedFrameDecoder {
             state = .deflated(left: left, claimed: claimed, inflater)
         }
         return plain
-    }
-}
-
-extension ByteBuffer {
-    /// Writes what `body` puts into the room that it is given, as many bytes as it says.
-    fileprivate mutating func writeWithFailure<Failure>(
-        minimumBytes: Int, _ body: (UnsafeMutableRawBufferPointer) -> (Int, Failure?)
-    ) -> Failure? {
-        var failure: Failure?
-        writeWithUnsafeMutableBytes(minimumWritableBytes: minimumBytes) { output in
-            let (written, error) = body(output)
-            failure = error
-            return written
-        }
-        return failure
     }
 }

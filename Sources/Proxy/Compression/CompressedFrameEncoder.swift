@@ -92,18 +92,12 @@ struct CompressedFrameEncoder {
 
     private func frame(_ packets: ByteBuffer, number: UInt8) -> ByteBuffer {
         let count = packets.readableBytes
-        var frame = ByteBuffer()
-        let isCompressed =
-            count >= CompressedFraming.compressedBytesMin
-            && tools.compress(packets) { bytes in
-                frame.reserveCapacity(CompressedFraming.headerBytes + bytes.count)
-                frame.writeCompressedHeader(length: bytes.count, number: number, plainBytes: count)
-                frame.writeBytes(bytes)
-            }
-        if !isCompressed {
-            frame.writeCompressedHeader(length: count, number: number, plainBytes: 0)
-            frame.writeImmutableBuffer(packets)
-        }
+        let compressed = count >= CompressedFraming.compressedBytesMin ? tools.compress(packets) : nil
+        let body = compressed ?? packets
+        var frame = ByteBufferAllocator().buffer(capacity: CompressedFraming.headerBytes + body.readableBytes)
+        frame.writeCompressedHeader(
+            length: body.readableBytes, number: number, plainBytes: compressed == nil ? 0 : count)
+        frame.writeImmutableBuffer(body)
         return frame
     }
 }

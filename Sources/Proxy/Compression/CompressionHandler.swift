@@ -83,11 +83,8 @@ final class CompressionHandler: ChannelDuplexHandler {
         received = ByteBuffer()
         // A client can only parse an ERR packet at a packet boundary.
         if encoder.isBetweenPackets {
-            var payload = ByteBuffer()
-            ServerError(code: error.code, sqlState: "08S01", message: error.message).write(to: &payload)
-            var packet = ByteBuffer()
-            packet.writePacket(payload, sequence: 1)
-            write(context: context, data: wrapOutboundOut(packet), promise: nil)
+            let reply = ServerError(code: error.code, sqlState: "08S01", message: error.message)
+            write(context: context, data: wrapOutboundOut(reply.payload.framed(sequence: 1)), promise: nil)
             flush(context: context)
         }
         context.fireErrorCaught(error)

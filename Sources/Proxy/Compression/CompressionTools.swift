@@ -3,9 +3,7 @@ import NIOCore
 /// The zlib streams that the sessions of one event loop share, created on first use. Confined to that loop.
 final class CompressionTools {
     private lazy var deflater = Deflater()
-    private lazy var scratch = UnsafeMutableRawBufferPointer.allocate(
-        byteCount: CompressedFraming.plainBytesPerFrame, alignment: 1)
-    private var hasScratch = false
+    private var scratch = ByteBuffer()
     private var spareDeflater: Deflater?
     /// Idle inflaters, kept for reuse.
     private var inflaters: [Inflater] = []
@@ -18,21 +16,19 @@ final class CompressionTools {
         return one
     }
 
-    deinit { if hasScratch { scratch.deallocate() } }
-
-    /// Runs `body` with the compressed form of `plain`, when that is shorter.
-    func compress(_ plain: ByteBuffer, _ body: (UnsafeRawBufferPointer) -> Void) -> Bool {
-        hasScratch = true
-        let room = UnsafeMutableRawBufferPointer(rebasing: scratch.prefix(plain.readableBytes - 1))
-        guard let count = plain.withUnsafeReadableBytes({ deflater.deflate($0, into: room) }) else { return false }
-        body(UnsafeRawBufferPointer(rebasing: room.prefix(count)))
-        return true
+    /// The compressed form of `plain`; nil unless it is shorter. The result shares a buffer that the next call reuses.
+    func compress(_ plain: ByteBuffer) -> ByteBuffer? {
+        scratch.clear()
+        let count = scratch.writeWithUnsafeMutableBytes(minimumWritableBytes: plain.readableBytes) { output in
+            let room = UnsafeMutableRawBufferPointer(rebasing: output.prefix(plain.readableBytes - 1))
+            return plain.withUnsafeReadableBytes { deflater.deflate($0, into: room) } ?? 0
+        }
+        return count > 0 ? scratch : nil
     }
 
     /// Lends a deflater for one frame that is compressed incrementally.
     func takeDeflater() -> Deflater {
-        guard let one = spareDeflater else { return Deflater() }
-        spareDeflater = nil
+        guard let one = spareDeflater.take() else { return Deflater() }
         one.reset()
         return one
     }

@@ -25,14 +25,11 @@ final class Deflater {
 
     /// Compresses the next chunk of the current zlib stream.
     func append(_ input: UnsafeRawBufferPointer, isLast: Bool, to output: inout ByteBuffer) {
-        stream.pointee.next_in = UnsafeMutablePointer(
-            mutating: input.baseAddress?.assumingMemoryBound(to: UInt8.self))
-        stream.pointee.avail_in = UInt32(input.count)
+        stream.pointee.setInput(input)
         var isFull = true
         while isFull {
             output.writeWithUnsafeMutableBytes(minimumWritableBytes: 16 << 10) { room in
-                stream.pointee.next_out = room.baseAddress?.assumingMemoryBound(to: UInt8.self)
-                stream.pointee.avail_out = UInt32(room.count)
+                stream.pointee.setOutput(room)
                 let result = CZlib.deflate(stream, isLast ? Z_FINISH : Z_NO_FLUSH)
                 precondition(result >= 0 || result == Z_BUF_ERROR, "zlib says \(result) to a stream of its own")
                 isFull = stream.pointee.avail_out == 0
@@ -46,11 +43,8 @@ final class Deflater {
     /// - Returns: The compressed length; nil if `output` is too small.
     func deflate(_ input: UnsafeRawBufferPointer, into output: UnsafeMutableRawBufferPointer) -> Int? {
         deflateReset(stream)
-        stream.pointee.next_in = UnsafeMutablePointer(
-            mutating: input.baseAddress?.assumingMemoryBound(to: UInt8.self))
-        stream.pointee.avail_in = UInt32(input.count)
-        stream.pointee.next_out = output.baseAddress?.assumingMemoryBound(to: UInt8.self)
-        stream.pointee.avail_out = UInt32(output.count)
+        stream.pointee.setInput(input)
+        stream.pointee.setOutput(output)
         guard CZlib.deflate(stream, Z_FINISH) == Z_STREAM_END else { return nil }
         return output.count - Int(stream.pointee.avail_out)
     }

@@ -1,4 +1,5 @@
 import CZlib
+import NIOCore
 
 /// A reusable, incremental zlib decompressor. It takes about 40 KB of memory.
 final class Inflater {
@@ -24,23 +25,37 @@ final class Inflater {
         var isEnded: Bool
     }
 
-    /// Decompresses until `input` is exhausted or `output`, which must not be empty, is full. Throws on invalid data.
+    /// Decompresses until the input is exhausted or `outputBytesMax`, which must be positive, is reached. Throws on
+    /// invalid data.
     func inflate(
-        _ input: UnsafeRawBufferPointer, into output: UnsafeMutableRawBufferPointer
+        _ input: ByteBuffer, inputBytesMax: Int, to output: inout ByteBuffer, outputBytesMax: Int
     ) throws(CompressionError) -> Progress {
-        stream.pointee.next_in = UnsafeMutablePointer(
-            mutating: input.baseAddress?.assumingMemoryBound(to: UInt8.self))
-        stream.pointee.avail_in = UInt32(input.count)
-        stream.pointee.next_out = output.baseAddress?.assumingMemoryBound(to: UInt8.self)
-        stream.pointee.avail_out = UInt32(output.count)
-        let result = CZlib.inflate(stream, Z_NO_FLUSH)
+        var result = Z_OK
+        let produced = output.writeWithUnsafeMutableBytes(minimumWritableBytes: outputBytesMax) { room in
+            input.withUnsafeReadableBytes { bytes in
+                stream.pointee.setInput(UnsafeRawBufferPointer(rebasing: bytes.prefix(inputBytesMax)))
+                stream.pointee.setOutput(UnsafeMutableRawBufferPointer(rebasing: room.prefix(outputBytesMax)))
+                result = CZlib.inflate(stream, Z_NO_FLUSH)
+            }
+            return outputBytesMax - Int(stream.pointee.avail_out)
+        }
         // Z_BUF_ERROR only means that zlib needs more input to make progress.
         guard result == Z_OK || result == Z_STREAM_END || result == Z_BUF_ERROR else {
             throw .damaged("zlib says \(result)")
         }
-        return Progress(
-            consumed: input.count - Int(stream.pointee.avail_in),
-            produced: output.count - Int(stream.pointee.avail_out),
-            isEnded: result == Z_STREAM_END)
+        let consumed = min(input.readableBytes, inputBytesMax) - Int(stream.pointee.avail_in)
+        return Progress(consumed: consumed, produced: produced, isEnded: result == Z_STREAM_END)
+    }
+}
+
+extension z_stream {
+    mutating func setInput(_ bytes: UnsafeRawBufferPointer) {
+        next_in = UnsafeMutablePointer(mutating: bytes.baseAddress?.assumingMemoryBound(to: UInt8.self))
+        avail_in = UInt32(bytes.count)
+    }
+
+    mutating func setOutput(_ bytes: UnsafeMutableRawBufferPointer) {
+        next_out = bytes.baseAddress?.assumingMemoryBound(to: UInt8.self)
+        avail_out = UInt32(bytes.count)
     }
 }

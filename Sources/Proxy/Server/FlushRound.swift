@@ -2,7 +2,9 @@ import NIOCore
 
 /// A connection whose flush can be deferred to the end of the event loop tick.
 protocol FlushOwner: AnyObject {
-    func flushNow()
+    /// Whether a deferred flush is scheduled.
+    var owesFlush: Bool { get set }
+    func flush()
 }
 
 /// Flushes the connections of one event loop together, at the end of the loop's tick, after all pending reads.
@@ -17,8 +19,10 @@ final class FlushRound {
 
     init(on eventLoop: any EventLoop) { self.eventLoop = eventLoop }
 
-    /// Schedules a flush. Add each connection at most once per tick.
-    func add(_ owner: any FlushOwner) {
+    /// Schedules a flush for the end of the event loop tick, unless one is pending.
+    func add(_ owner: some FlushOwner) {
+        guard !owner.owesFlush else { return }
+        owner.owesFlush = true
         owners.append(owner)
         guard owners.count == 1 else { return }
         let bound = NIOLoopBound(self, eventLoop: eventLoop)
@@ -30,7 +34,10 @@ final class FlushRound {
         var round = owners
         owners = spare
         spare = []
-        for owner in round { owner.flushNow() }
+        for owner in round {
+            owner.owesFlush = false
+            owner.flush()
+        }
         round.removeAll(keepingCapacity: true)
         spare = round
     }

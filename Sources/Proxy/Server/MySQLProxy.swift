@@ -52,7 +52,14 @@ public final class MySQLProxy: Service {
         for worker in workers { worker.eventLoop.execute { worker.update(view) } }
     }
 
-    var anyEventLoop: any EventLoop { group.next() }
+    /// Looks up a local session for a KILL that another member's proxy received.
+    public func find(_ question: SessionQuestion) async -> SessionLocation? {
+        do {
+            guard let found = try await shared.find(question.connection, on: group.next()).get() else { return nil }
+            if question.endsClient { found.session.eventLoop.execute { found.session.expectKill() } }
+            return SessionLocation(thread: found.target.threadID, isAtLeader: !found.target.isReplica)
+        } catch { return nil }
+    }
 
     /// The cluster view last passed to ``update(_:)``.
     public var view: ProxyView { told.withLockedValue { $0 } }
@@ -164,9 +171,7 @@ private final class FullHouse: ChannelInboundHandler {
         payload.writeInteger(UInt8(0xFF))
         payload.writeInteger(UInt16(1040), endianness: .little)
         payload.writeString("Too many connections")
-        var packet = ByteBuffer()
-        packet.writePacket(payload, sequence: 0)
-        context.writeAndFlush(wrapOutboundOut(packet), promise: nil)
+        context.writeAndFlush(wrapOutboundOut(payload.framed()), promise: nil)
         context.close(promise: nil)
     }
 }

@@ -99,3 +99,25 @@ package final class ProxyShared: Sendable {
         state.withLockedValue { if $0.serverVersion != version { $0.serverVersion = version } }
     }
 }
+
+extension ProxyShared {
+    /// A session of this proxy, and where its statement runs.
+    struct Found: Sendable {
+        var session: ProxySession
+        var target: ProxySession.Target
+    }
+
+    /// Finds a local session by its proxy connection id, or by its thread id on the leader.
+    func find(_ id: UInt32, on eventLoop: any EventLoop) -> EventLoopFuture<Found?> {
+        let candidates = ProxyConnectionID.proxy(of: id) == nil ? allSessions : session(id).map { [$0] } ?? []
+        let answers = candidates.map { session in
+            session.eventLoop.submit { () -> Found? in
+                // A database connection has thread id 0 until the server's greeting arrives.
+                let isLeaders = session.leader?.isReady == true && session.leader?.threadID == id
+                guard session.connectionID == id || isLeaders else { return nil }
+                return session.killTarget.map { Found(session: session, target: $0) }
+            }
+        }
+        return EventLoopFuture.reduce(nil, answers, on: eventLoop) { $0 ?? $1 }
+    }
+}

@@ -103,9 +103,4 @@ package final class ProxyWorker: @unchecked Sendable {  // all state is confined
         get { progress[replica] ?? ReplicaProgress() }
         set { progress[replica] = newValue }
     }
-
-    var serverVersion: String { shared.serverVersion }
-    var resolvesLoopback: Bool { configuration.resolvesLoopback }
-
-    func learned(version: String?) { if let version { shared.learned(version: version) } }
 }

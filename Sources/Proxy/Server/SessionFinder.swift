@@ -1,5 +1,3 @@
-import NIOCore
-
 /// Which session a KILL is for.
 public struct SessionQuestion: Codable, Sendable {
     /// The connection id from a proxy's greeting, or the leader database's thread id as `CONNECTION_ID()` returns it.
@@ -34,37 +32,4 @@ enum ProxyConnectionID {
 
     /// The number of the member whose proxy issued `id`; nil for a database's thread id.
     static func proxy(of id: UInt32) -> UInt16? { id & (3 << 30) == mark ? UInt16(id >> 20 & 0x3FF) : nil }
-}
-
-extension ProxyShared {
-    /// A session of this proxy, and where its statement runs.
-    struct Found: Sendable {
-        var session: ProxySession
-        var target: ProxySession.Target
-    }
-
-    /// Finds a local session by its proxy connection id, or by its thread id on the leader.
-    func find(_ id: UInt32, on eventLoop: any EventLoop) -> EventLoopFuture<Found?> {
-        let candidates = ProxyConnectionID.proxy(of: id) == nil ? allSessions : session(id).map { [$0] } ?? []
-        let answers = candidates.map { session in
-            session.eventLoop.submit { () -> Found? in
-                // A database connection has thread id 0 until the server's greeting arrives.
-                let isLeaders = session.leader?.isReady == true && session.leader?.threadID == id
-                guard session.connectionID == id || isLeaders else { return nil }
-                return session.killTarget.map { Found(session: session, target: $0) }
-            }
-        }
-        return EventLoopFuture.reduce(nil, answers, on: eventLoop) { $0 ?? $1 }
-    }
-}
-
-extension MySQLProxy {
-    /// Looks up a local session for a KILL that another member's proxy received.
-    public func find(_ question: SessionQuestion) async -> SessionLocation? {
-        do {
-            guard let found = try await shared.find(question.connection, on: anyEventLoop).get() else { return nil }
-            if question.endsClient { found.session.eventLoop.execute { found.session.expectKill() } }
-            return SessionLocation(thread: found.target.threadID, isAtLeader: !found.target.isReplica)
-        } catch { return nil }
-    }
 }

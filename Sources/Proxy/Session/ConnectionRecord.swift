@@ -210,9 +210,7 @@ struct SessionStep: Equatable {
     let shape: ResponseShape
 
     init(_ command: UInt8, _ body: ByteBuffer, _ purpose: Purpose, _ shape: ResponseShape = .results) {
-        var payload = ByteBuffer(bytes: [command])
-        payload.writeImmutableBuffer(body)
-        (self.payload, self.purpose, self.shape) = (payload, purpose, shape)
+        (self.payload, self.purpose, self.shape) = (.command(command, body), purpose, shape)
     }
 
     init(_ text: String, _ purpose: Purpose) { self.init(Command.query, ByteBuffer(string: text), purpose) }

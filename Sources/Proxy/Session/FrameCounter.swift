@@ -28,13 +28,10 @@ struct FrameCounter {
 
     /// Consumes and returns the bytes of `input` that belong to the stream. An incomplete header stays in `input`.
     mutating func take(from input: inout ByteBuffer) -> ByteBuffer? {
-        let numbered = number
         var headers: [Int] = []
-        let taken = input.withUnsafeReadableBytes { bytes in
-            take(bytes) { if numbered != nil { headers.append($0) } }
-        }
+        let taken = input.withUnsafeReadableBytes { scan($0, headers: &headers) }
         guard var part = input.readSlice(length: taken) else { return nil }
-        guard var next = numbered else { return part }
+        guard var next = number else { return part }
         for header in headers {
             part.setInteger(next, at: part.readerIndex + header + 3)
             next &+= 1
@@ -43,9 +40,9 @@ struct FrameCounter {
         return part
     }
 
-    /// - Parameter onHeader: Called with the offset of each packet header.
+    /// - Parameter headers: Receives the offset of each packet header that must be renumbered.
     /// - Returns: How many bytes belong to the stream. The rest, such as an incomplete header, must be passed again.
-    mutating func take(_ bytes: UnsafeRawBufferPointer, onHeader: (Int) -> Void = { _ in }) -> Int {
+    private mutating func scan(_ bytes: UnsafeRawBufferPointer, headers: inout [Int]) -> Int {
         var position = 0
         while !isEnded {
             if left > 0 {
@@ -58,7 +55,7 @@ struct FrameCounter {
             }
             guard bytes.count - position >= PacketFraming.headerBytes else { break }
             left = Int(bytes[position]) | Int(bytes[position + 1]) << 8 | Int(bytes[position + 2]) << 16
-            onHeader(position)
+            if number != nil { headers.append(position) }
             position += PacketFraming.headerBytes
             isLast =
                 switch end {

@@ -18,7 +18,7 @@ extension ProxySession: BackendOwner {
         reader = ResponseReader(shape, capabilities: backend.capabilities, digestsColumns: isCached)
         reader.tellsOmissions = isCached && machine.missingDefinitions != nil
         renumbering = nil
-        if streaming == nil { backend.flushSoon(in: worker.flushes) } else { stream() }
+        if streaming == nil { worker.flushes.add(backend) } else { stream() }
     }
 
     /// Forwards the rest of a large command, or of a LOAD DATA LOCAL file, to the database.
@@ -128,9 +128,7 @@ extension ProxySession: BackendOwner {
             let payload = UnsafeRawBufferPointer(rebasing: whole[PacketFraming.headerBytes...])
             defer { if checksBinlog { machine.trackUnloggedWrite(status, payload) } }
             guard status.changes != nil else { return packet }
-            var rewritten = ByteBuffer()
-            rewritten.writePacket(machine.rewrite(payload, status), sequence: whole[3])
-            return rewritten
+            return machine.rewrite(payload, status).framed(sequence: whole[3])
         }
     }
 
@@ -138,9 +136,7 @@ extension ProxySession: BackendOwner {
     /// loses its connection, as with any write whose outcome is unknown.
     private func confirm(_ packet: ByteBuffer, after check: String, at backend: BackendConnection) {
         answering = nil
-        var command = ByteBuffer(bytes: [Command.query])
-        command.writeString(check)
-        backend.run(command, shape: .results) { [self] answer in
+        backend.run(.query(check), shape: .results) { [self] answer in
             guard machine.phase == .ready, machine.binlogChecked(answer) else {
                 logger.error(
                     "a write is not confirmed, because the leader's binary log may be off",
@@ -197,7 +193,7 @@ extension ProxySession: BackendOwner {
         machine.completed(failed: failed)
         stopWaiting()
         closeUnrecorded()
-        flushSoon()
+        worker.flushes.add(self)
         backend.isStreaming = false
         // Reading may have been paused for a slow client that has since caught up.
         backend.setReading(true)

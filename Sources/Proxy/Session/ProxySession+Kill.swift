@@ -63,18 +63,12 @@ extension ProxySession {
     }
 
     private func kill(at target: Target, victim: ProxySession? = nil) {
-        guard let request = machine.current, let range = request.summary.idRange, let text = request.text,
-            let before = text.getSlice(at: text.readerIndex, length: range.lowerBound),
-            let after = text.getSlice(
-                at: text.readerIndex + range.upperBound, length: text.readableBytes - range.upperBound)
+        guard let request = machine.current, let range = request.summary.idRange
         else { return finishKill(1094, "Unknown thread id") }
         guard let connection = connection(to: target) else {
             return finishKill(1105, "The proxy can't log you in to the server of that thread to kill it")
         }
-        var payload = ByteBuffer(bytes: [Command.query])
-        payload.writeImmutableBuffer(before)
-        payload.writeString("\(target.threadID)")
-        payload.writeImmutableBuffer(after)
+        let payload = request.payload(replacing: range, with: "\(target.threadID)")
         let kill = Kill(connection: connection, payload: payload, victim: victim)
         killing = kill
         if connection.isReady { execute(kill) }

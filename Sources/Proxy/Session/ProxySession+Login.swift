@@ -17,14 +17,11 @@ extension ProxySession {
     }
 
     func greet() {
-        var payload = ByteBuffer()
-        var greeting = HandshakeV10(
-            serverVersion: worker.serverVersion, connectionID: connectionID, salt: salt,
+        let greeting = HandshakeV10(
+            serverVersion: worker.shared.serverVersion, connectionID: connectionID, salt: salt,
             capabilities: worker.configuration.tls == nil ? Self.capabilities : Self.capabilities.union(.tls),
             plugin: NativePassword.plugin)
-        greeting.characterSet = 45
-        greeting.write(to: &payload)
-        answer(payload, sequence: 0)
+        answer(greeting.payload, sequence: 0)
         sequence = 1
     }
 
@@ -49,7 +46,7 @@ extension ProxySession {
     }
 
     private func receiveHello(_ payload: ByteBuffer) throws(WireError) {
-        if !isEncrypted, asksForTLS(payload) { return encrypt() }
+        if !isEncrypted, HandshakeResponse.isTLSRequest(payload) { return encrypt() }
         guard isEncrypted || !worker.configuration.requiresTLS else {
             return refuse(
                 3159, "HY000", "Connections using insecure transport are prohibited (proxy.tls_required)")
@@ -57,11 +54,7 @@ extension ProxySession {
         var response = try HandshakeResponse(payload)
         response.capabilities = response.capabilities.intersection(Self.capabilities.union(.longPassword))
         take(response)
-        if response.plugin == nil || response.plugin == NativePassword.plugin {
-            check(reply: response.authentication)
-        } else {
-            askForNative()
-        }
+        authenticate(plugin: response.plugin, reply: response.authentication)
     }
 
     /// Stores the client's handshake response and derives the session's initial settings from it.
@@ -73,11 +66,11 @@ extension ProxySession {
         machine.characterSet = response.characterSet
     }
 
-    func askForNative() {
+    /// Checks a `mysql_native_password` scramble, or asks a client that chose another plugin to switch.
+    private func authenticate(plugin: String?, reply: [UInt8]) {
+        if plugin == nil || plugin == NativePassword.plugin { return check(reply: reply) }
         machine.phase = .switching
-        var request = ByteBuffer()
-        AuthenticationSwitch(plugin: NativePassword.plugin, data: salt).write(to: &request)
-        answer(request, sequence: sequence)
+        answer(AuthenticationSwitch(plugin: NativePassword.plugin, data: salt).payload, sequence: sequence)
     }
 
     /// Authenticates the client against the cached accounts. A refusal is checked once more against freshly read ones.
@@ -106,7 +99,8 @@ extension ProxySession {
     private func decide(_ found: [ProxyAccount], isFresh: Bool, reply: [UInt8]) {
         let user = hello?.user ?? ""
         let decision = LoginDecision.make(
-            accounts: found, user: user, address: clientAddress, resolvesLoopback: worker.resolvesLoopback,
+            accounts: found, user: user, address: clientAddress,
+            resolvesLoopback: worker.configuration.resolvesLoopback,
             reply: reply, salt: salt)
         if decision == .denied, !isFresh { return check(reply: reply, fresh: true) }
         accounts = found
@@ -154,7 +148,8 @@ extension ProxySession {
 
     private func account(from address: String) -> ProxyAccount? {
         LoginDecision.account(
-            of: accounts, user: hello?.user ?? "", address: address, resolvesLoopback: worker.resolvesLoopback)
+            of: accounts, user: hello?.user ?? "", address: address,
+            resolvesLoopback: worker.configuration.resolvesLoopback)
     }
 
     /// Without a PROXY header, the database sees the proxy's address. That must match the same account as the client's
@@ -186,14 +181,6 @@ extension ProxySession {
     private static let cachingSHA2 = "caching_sha2_password"
 
     // MARK: TLS
-
-    /// The request for TLS is a login that ends before the user's name.
-    private func asksForTLS(_ payload: ByteBuffer) -> Bool {
-        guard payload.readableBytes == 32,
-            let flags = payload.getInteger(at: payload.readerIndex, endianness: .little, as: UInt32.self)
-        else { return false }
-        return Capabilities(rawValue: UInt64(flags)).contains(.tls)
-    }
 
     private func encrypt() {
         guard let tls = worker.configuration.tls?.current, let context else {
@@ -228,7 +215,7 @@ extension ProxySession {
     func loginDone(_ backend: BackendConnection) {
         loginDeadline?.cancel()
         stopWaiting()
-        worker.learned(version: backend.serverVersion)
+        if let version = backend.serverVersion { worker.shared.learned(version: version) }
         var welcome = okPayload
         if let certificateFingerprint, let stored = storedPassword {
             welcome.writeLengthEncodedString(
@@ -288,11 +275,7 @@ extension ProxySession {
         machine.settings.ignoresSpace = false
         sequence = 1
         decoder = PacketDecoder(payloadBytesMax: Self.loginBytesMax)
-        if plugin == nil || plugin == NativePassword.plugin {
-            check(reply: Array(buffer: reply))
-        } else {
-            askForNative()
-        }
+        authenticate(plugin: plugin, reply: Array(buffer: reply))
     }
 
     // MARK: The client's address

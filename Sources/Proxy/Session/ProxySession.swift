@@ -7,7 +7,7 @@ import Statements
 
 /// The channel handler for one client. It feeds events to the ``SessionMachine`` and executes the actions that it
 /// returns.
-final class ProxySession: ChannelInboundHandler, @unchecked Sendable {  // all state is confined to the loop
+final class ProxySession: ChannelInboundHandler, FlushOwner, @unchecked Sendable {  // confined to the loop
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
 
@@ -63,7 +63,7 @@ final class ProxySession: ChannelInboundHandler, @unchecked Sendable {  // all s
     var isReadingClient = true
     private var isPumping = false
     private var mustPumpAgain = false
-    private var owesFlush = false
+    var owesFlush = false
 
     /// The size limit of a handshake response, including its connection attributes.
     static let loginBytesMax = 64 << 10
@@ -234,13 +234,8 @@ final class ProxySession: ChannelInboundHandler, @unchecked Sendable {  // all s
             switch machine.phase {
             case .greeted, .switching, .relaying: return receiveLogin()
             case .ready:
-                guard takesCommands, begin() else {
-                    holdClient()
-                    return
-                }
-            case .checking, .connecting:
-                holdClient()
-                return
+                guard takesCommands, begin() else { return holdClient() }
+            case .checking, .connecting: return holdClient()
             case .closed: return
             }
         }
@@ -298,19 +293,10 @@ final class ProxySession: ChannelInboundHandler, @unchecked Sendable {  // all s
     func write(_ bytes: ByteBuffer) { context?.write(wrapOutboundOut(bytes), promise: nil) }
     func flush() { context?.flush() }
 
-    /// Defers the flush to the end of the current event loop tick.
-    func flushSoon() {
-        guard !owesFlush else { return }
-        owesFlush = true
-        worker.flushes.add(self)
-    }
-
     func flushOwed() { if owesFlush { flush() } }
 
     func answer(_ payload: ByteBuffer, sequence: UInt8 = 1) {
-        var packet = ByteBuffer()
-        packet.writePacket(payload, sequence: sequence)
-        write(packet)
+        write(payload.framed(sequence: sequence))
         flush()
     }
 
@@ -326,10 +312,7 @@ final class ProxySession: ChannelInboundHandler, @unchecked Sendable {  // all s
         switch reply {
         case .nothing: break
         case .ok: answer(okPayload, sequence: sequence)
-        case .error(let error):
-            var payload = ByteBuffer()
-            error.write(to: &payload)
-            answer(payload, sequence: sequence)
+        case .error(let error): answer(error.payload, sequence: sequence)
         case .noLeader where machine.phase == .ready:
             let message =
                 "The cluster has no leader at the moment, so nothing can be written and only replicas can be read "
@@ -362,12 +345,5 @@ final class ProxySession: ChannelInboundHandler, @unchecked Sendable {  // all s
         worker.closed(self)
         flushOwed()
         context?.close(promise: nil)
-    }
-}
-
-extension ProxySession: FlushOwner {
-    func flushNow() {
-        owesFlush = false
-        flush()
     }
 }

@@ -46,8 +46,6 @@ extension SessionMachine {
         else { return nil }
         let place = lastRoute == .nothing ? "NULL" : lastRoute == .reads ? "'follower'" : "'leader'"
         let query = "SELECT \(place) AS went_to, '\(lastRoute.rawValue)' AS because"
-        var packet = ByteBuffer()
-        packet.writePacket(ByteBuffer(bytes: [Command.query] + Array(query.utf8)), sequence: 0)
-        return packet
+        return .query(query).framed()
     }
 }

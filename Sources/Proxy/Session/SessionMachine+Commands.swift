@@ -48,6 +48,15 @@ struct ClientCommand {
             length: packet.readableBytes - PacketFraming.headerBytes - 1)
     }
 
+    /// The command's payload, with a byte range of its SQL text replaced.
+    func payload(replacing range: Range<Int>, with replacement: String) -> ByteBuffer {
+        let text = packet.readableBytesView.dropFirst(PacketFraming.headerBytes + 1)
+        var payload = ByteBuffer.command(command, ByteBuffer(text.prefix(range.lowerBound)))
+        payload.writeString(replacement)
+        payload.writeBytes(text.dropFirst(range.upperBound))
+        return payload
+    }
+
     /// Whether the command is safe to execute twice.
     var isRead: Bool {
         guard isWhole else { return false }
@@ -113,9 +122,7 @@ extension SessionMachine {
             if command == Command.resetConnection { request.summary.effects = .endsTransaction }
         case Command.processKill:
             let id = packet.getInteger(at: packet.readerIndex + 5, endianness: .little, as: UInt32.self) ?? 0
-            var query = ByteBuffer()
-            query.writePacket(ByteBuffer(bytes: [Command.query] + Array("KILL \(id)".utf8)), sequence: 0)
-            return begin(query, isWhole: true)
+            return begin(.query("KILL \(id)").framed(), isWhole: true)
         case Command.ping:
             // Without server-side state the proxy answers the ping, since a timed-out connection is replaced
             // transparently.
@@ -139,14 +146,8 @@ extension SessionMachine {
     /// Rewrites KILL to `KILL SOFT`, which interrupts everything except the wait for the quorum. Drivers send `KILL
     /// QUERY` on a timeout; for a waiting commit, it would confirm a write that no other host has.
     private func softKill(_ request: ClientCommand) -> ByteBuffer? {
-        guard let range = request.summary.softRange, let text = request.text else { return nil }
-        var payload = ByteBuffer(bytes: [request.command])
-        payload.writeBytes(text.readableBytesView.prefix(range.lowerBound))
-        payload.writeString(range.isEmpty ? " SOFT" : "SOFT")
-        payload.writeBytes(text.readableBytesView.dropFirst(range.upperBound))
-        var packet = ByteBuffer()
-        packet.writePacket(payload, sequence: 0)
-        return packet
+        guard let range = request.summary.softRange else { return nil }
+        return request.payload(replacing: range, with: range.isEmpty ? " SOFT" : "SOFT").framed()
     }
 
     mutating func plan(_ request: consuming ClientCommand) -> Action {

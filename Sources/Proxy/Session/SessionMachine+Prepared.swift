@@ -66,7 +66,7 @@ extension SessionMachine {
             // Run a prepared KILL as a text query, because its connection id must be translated. The response is the
             // same.
             if case .kill = statement.summary.verb, let text = statement.text {
-                return begin(Self.query(text), isWhole: true)
+                return begin(.command(Command.query, text).framed(), isWhole: true)
             }
             request.summary = statement.summary
             let hasCursor = packet.getInteger(at: packet.readerIndex + Self.idOffset + 4, as: UInt8.self) ?? 0 != 0
@@ -89,14 +89,6 @@ extension SessionMachine {
                 atReplica: replica?.statements.removeValue(forKey: id)?.id)
         }
         return plan(request)
-    }
-
-    private static func query(_ text: ByteBuffer) -> ByteBuffer {
-        var payload = ByteBuffer(bytes: [Command.query])
-        payload.writeImmutableBuffer(text)
-        var packet = ByteBuffer()
-        packet.writePacket(payload, sequence: 0)
-        return packet
     }
 
     private mutating func unknown(_ id: UInt32, _ command: UInt8) -> Action {

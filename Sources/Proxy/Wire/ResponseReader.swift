@@ -58,8 +58,6 @@ struct ResponseReader {
     private var skip = 0
     /// Whether the next packet continues the one before (its length was the maximum).
     private var continues = false
-    /// Whether the current packet has the maximum length, and so continues in the next.
-    private var willContinue = false
     private let digestsColumns: Bool
     private var digest = ColumnsDigest()
     /// Whether the current packet is a column definition that goes into the digest.
@@ -106,7 +104,7 @@ struct ResponseReader {
             guard bytes.count - position >= PacketFraming.headerBytes else { return (position, nil) }
             let count = Int(bytes[position]) | Int(bytes[position + 1]) << 8 | Int(bytes[position + 2]) << 16
             let payload = position + PacketFraming.headerBytes
-            willContinue = count == PacketFraming.payloadBytesMax
+            let willContinue = count == PacketFraming.payloadBytesMax
             if continues {
                 skip = count
                 continues = willContinue
@@ -197,7 +195,7 @@ struct ResponseReader {
         switch phase {
         case .head: return head(payload, range)
         case .columnsEnd(let hasRows): return columnsEnd(payload, range, hasRows: hasRows)
-        case .rows: return rowsEnd(payload, range)
+        case .rows: return finish(payload, range)
         case .preparedHead: return preparedHead(payload, range)
         case .parametersEnd(let columns):
             phase = columns > 0 ? .columns(left: UInt64(columns), hasRows: false) : .ended
@@ -239,10 +237,6 @@ struct ResponseReader {
         let isLast = !hasRows || (status.flags.contains(.cursorExists) && !status.flags.contains(.moreResults))
         phase = isLast ? .ended : .rows
         return isLast ? .status(status, payload: range, isLast: true) : nil
-    }
-
-    private mutating func rowsEnd(_ payload: UnsafeRawBufferPointer, _ range: Range<Int>) -> Event? {
-        finish(payload, range)
     }
 
     private mutating func finish(_ payload: UnsafeRawBufferPointer, _ range: Range<Int>) -> Event? {

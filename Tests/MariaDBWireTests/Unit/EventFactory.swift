@@ -99,3 +99,7 @@ extension DumpStream {
         return captured
     }
 }
+
+extension EventChecksum {
+    static func of(_ buffer: ByteBuffer) -> UInt32 { buffer.withUnsafeReadableBytes { of($0[...]) } }
+}

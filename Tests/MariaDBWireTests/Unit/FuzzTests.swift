@@ -1,5 +1,6 @@
 import ClusterCore
 import LabSupport
+import Logging
 import NIOCore
 import Testing
 
@@ -73,8 +74,8 @@ import Testing
             authentication: Array(1...20), plugin: NativePassword.plugin
         ).write(to: &response)
         var packets: [ByteBuffer] = [greeting, response]
-        TextResultSet(columns: ["a", "b"], rows: [["1", nil]]).write(allocator: ByteBufferAllocator()) {
-            packets.append($0)
+        for payload in TextResultSet(columns: ["a", "b"], rows: [["1", nil]]).payloads {
+            packets.append(payload)
         }
         for _ in 0..<200 {
             var bytes = Array(buffer: packets.randomElement(using: &random) ?? greeting)
@@ -84,7 +85,9 @@ import Testing
             var server = ServerLogin(Credentials(user: "u"), serverVersion: "10.11.19", connectionID: 1)
             var reader = QueryAnswerReader()
             var handshake = DumpHandshake(
-                .init(serverID: 1, start: GTIDPosition(), semiSync: true, gtidStrictMode: true, heartbeat: .seconds(1)))
+                .init(
+                    address: .unix(path: ""), credentials: Credentials(user: "u"), serverID: 1, start: GTIDPosition(),
+                    semiSync: true, gtidStrictMode: true, heartbeat: .seconds(1), logger: Logger(label: "fuzz")))
             var commands = ReplicaCommands(serverID: 3)
             for _ in 0..<3 {
                 tolerate { try client.receive(Packet(sequence: 0, payload: payload)) }

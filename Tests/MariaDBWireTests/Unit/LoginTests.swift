@@ -80,7 +80,7 @@ import Testing
         #expect(next == 3)
         #expect((try late.receive(reply) == .accepted) == accepted)
         var ok = ByteBuffer()
-        ServerReply.writeOK(to: &ok)
+        ok.writeImmutableBuffer(ServerReply.ok)
         #expect(try client.receive(Packet(sequence: 4, payload: ok)) == .loggedIn(connectionID: 3))
     }
 

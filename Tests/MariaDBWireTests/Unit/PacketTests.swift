@@ -46,7 +46,7 @@ import Testing
         var decoder = PacketDecoder(payloadBytesMax: 100)
         var inbound = ByteBuffer()
         inbound.writePacketHeader(payloadBytes: 101, sequence: 0)
-        #expect(throws: WireError(.packetTooLarge(bytes: 101, max: 100))) { try decoder.next(from: &inbound) }
+        #expect(throws: WireError.packetTooLarge(bytes: 101, max: 100)) { try decoder.next(from: &inbound) }
     }
 
     @Test func lengthEncodedIntegers() {
@@ -76,7 +76,7 @@ import Testing
     @Test func resultSetsComeBack() throws {
         let set = TextResultSet(columns: ["a", "b"], rows: [["1", nil], ["", "x"], [nil, nil]])
         var payloads: [ByteBuffer] = []
-        set.write(allocator: ByteBufferAllocator()) { payloads.append($0) }
+        payloads += set.payloads
         var reader = QueryAnswerReader()
         var answer: QueryAnswerReader.Answer?
         for payload in payloads {

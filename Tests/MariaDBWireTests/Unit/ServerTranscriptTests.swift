@@ -57,7 +57,7 @@ import Testing
         var decoder = PacketDecoder(payloadBytesMax: 1000)
         guard let packet = try decoder.next(from: &greeting),
             case .send(let response, let sequence) = try client.receive(packet)
-        else { throw WireError(.unexpected("step")) }
+        else { throw WireError.unexpected("step") }
         try replica.send(response, sequence: sequence)
         return replica
     }

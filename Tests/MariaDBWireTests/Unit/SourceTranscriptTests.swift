@@ -43,9 +43,9 @@ import Testing
     private var rows: ByteBuffer {
         var out = ByteBuffer()
         var sequence: UInt8 = 1
-        TextResultSet(columns: ["@@global.log_bin", "@@global.binlog_checksum"], rows: [["1", "CRC32"]]).write(
-            allocator: ByteBufferAllocator()
-        ) { sequence = out.writePacket($0, sequence: sequence) }
+        let settings = TextResultSet(
+            columns: ["@@global.log_bin", "@@global.binlog_checksum"], rows: [["1", "CRC32"]])
+        for payload in settings.payloads { sequence = out.writePacket(payload, sequence: sequence) }
         return out
     }
 
@@ -54,10 +54,10 @@ import Testing
         let login = ServerLogin(Credentials(user: "root"), serverVersion: "10.11.19-MariaDB", connectionID: 44)
         return [
             (packet(0) { login.greeting.write(to: &$0) }, "root\0"),
-            (packet(2) { ServerReply.writeOK(to: &$0) }, "SELECT @@global.log_bin"),
+            (packet(2) { $0.writeImmutableBuffer(ServerReply.ok) }, "SELECT @@global.log_bin"),
             (rows, "@slave_connect_state='0-1-6,2-1-1'"),
-            (packet(1) { ServerReply.writeOK(to: &$0) }, "\u{15}"),
-            (packet(1) { ServerReply.writeOK(to: &$0) }, "\u{12}"),
+            (packet(1) { $0.writeImmutableBuffer(ServerReply.ok) }, "\u{15}"),
+            (packet(1) { $0.writeImmutableBuffer(ServerReply.ok) }, "\u{12}"),
         ]
     }
 

@@ -17,7 +17,7 @@ import Testing
 
     @Test func onlyTheRequestForTLSPrecedesTheHandshake() throws {
         var (server, step) = try begin(clientUsesTLS: true, serverRequiresTLS: true)
-        guard case .encrypt(let request, let response, 1) = step else { throw WireError(.unexpected("\(step)")) }
+        guard case .encrypt(let request, let response, 1) = step else { throw WireError.unexpected("\(step)") }
         #expect(request.readableBytes == 32)
         var plain = server
         #expect(try plain.receive(response) != .accepted, "a login that only claims TLS")
@@ -28,7 +28,7 @@ import Testing
     @Test func theRelayRefusesALoginInPlainText() throws {
         var (server, step) = try begin(clientUsesTLS: false, serverRequiresTLS: true)
         guard case .send(let response, _) = step, case .refused(let error) = try server.receive(response) else {
-            throw WireError(.unexpected("\(step)"))
+            throw WireError.unexpected("\(step)")
         }
         #expect(error.code == 3159)
     }

@@ -11,12 +11,7 @@ enum ColumnCoding: UInt8 {
     /// Two streams: the distinct values, each with a length prefix, then a one-byte dictionary index per value.
     case dictionary = 3
 
-    var streams: Int {
-        switch self {
-        case .planes, .differencePlanes: 1
-        case .contents, .dictionary: 2
-        }
-    }
+    var isForVariableLength: Bool { self == .contents || self == .dictionary }
 }
 
 /// Collects the values of one column, for one kind of row image, and chooses their encoding.

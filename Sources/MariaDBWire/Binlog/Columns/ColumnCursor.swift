@@ -1,10 +1,5 @@
 /// Decodes the values of one column in order. Offsets refer to the buffer that holds all streams.
 struct ColumnCursor {
-    /// The location of one dictionary value in the streams.
-    struct Entry {
-        var offset: Int
-        var length: Int
-    }
 
     private let coding: ColumnCoding
     private let form: ColumnForm
@@ -15,40 +10,33 @@ struct ColumnCursor {
     /// The column's second stream: the unread contents, or the dictionary indices.
     private var second: Range<Int>
     private var last: UInt64 = 0
-    private var entries: [Entry] = []
+    /// The location of each dictionary value in the streams, including its length prefix.
+    private var entries: [Range<Int>] = []
 
-    /// - Parameter ranges: The location in `bytes` of each stream that the encoding uses.
-    init?(_ form: ColumnForm, _ coding: ColumnCoding, _ ranges: [Range<Int>], _ bytes: UnsafeRawBufferPointer) {
-        self.form = form
-        self.coding = coding
-        guard ranges.count == coding.streams else { return nil }
-        first = ranges[0]
-        second = ranges.last ?? 0..<0
+    /// Reads the column's directory entry, and assigns it the next byte ranges of `streams`.
+    init?(_ form: ColumnForm, directory: inout ByteReader, streams: inout ByteReader) {
+        func nextStream() -> Range<Int>? { directory.varint().flatMap { streams.range($0) } }
+        guard let coding = directory.byte().flatMap({ ColumnCoding(rawValue: $0) }),
+            coding.isForVariableLength == (form.kind == .variable), let first = nextStream(),
+            let second = coding.isForVariableLength ? nextStream() : first
+        else { return nil }
         let width = Int(form.width)
-        switch coding {
-        case .planes, .differencePlanes:
-            guard form.kind != .variable, coding == .planes || width <= ColumnDifferences.widthMax else { return nil }
-            count = first.count / width
-            guard count * width == first.count else { return nil }
-        case .contents:
-            guard form.kind == .variable else { return nil }
-            count = first.count / width
-            guard count * width == first.count else { return nil }
-        case .dictionary:
-            guard form.kind == .variable else { return nil }
-            count = second.count
-            guard readEntries(bytes, width) else { return nil }
-        }
+        guard coding != .differencePlanes || width <= ColumnDifferences.widthMax else { return nil }
+        guard coding == .dictionary || first.count.isMultiple(of: width) else { return nil }
+        (self.form, self.coding, self.first, self.second) = (form, coding, first, second)
+        count = coding == .dictionary ? second.count : first.count / width
     }
 
-    private mutating func readEntries(_ bytes: UnsafeRawBufferPointer, _ width: Int) -> Bool {
-        var cursor = ByteCursor(UnsafeRawBufferPointer(rebasing: bytes[first]))
-        while cursor.left > 0 {
-            guard entries.count < ValueDictionary.entriesMax, let length = cursor.integer(bytes: width) else {
-                return false
-            }
-            entries.append(Entry(offset: first.lowerBound + cursor.position, length: length))
-            guard cursor.skip(length) else { return false }
+    /// Indexes the column's dictionary, if it has one. Returns false if it is malformed.
+    mutating func loadDictionary(_ streams: UnsafeRawBufferPointer) -> Bool {
+        guard coding == .dictionary else { return true }
+        var reader = ByteReader(UnsafeRawBufferPointer(rebasing: streams[first]))
+        while reader.left > 0 {
+            let start = first.lowerBound + reader.position
+            guard entries.count < ValueDictionary.entriesMax, let length = reader.integer(bytes: Int(form.width)),
+                reader.skip(Int(length))
+            else { return false }
+            entries.append(start..<first.lowerBound + reader.position)
         }
         return true
     }
@@ -86,10 +74,9 @@ struct ColumnCursor {
             let number = Int(bytes[second.lowerBound + place])
             guard number < entries.count else { return nil }
             let entry = entries[number]
-            guard entry.length <= room - width else { return nil }
-            // Copy the dictionary value together with its length prefix.
-            target.update(from: bytes + entry.offset - width, count: width + entry.length)
-            return width + entry.length
+            guard entry.count <= room else { return nil }
+            target.update(from: bytes + entry.lowerBound, count: entry.count)
+            return entry.count
         }
     }
 

@@ -58,8 +58,7 @@ extension ColumnForm {
             }
             self.init(.big, Int(bytes) + (bits > 0 ? 1 : 0))
         case 15:  // VARCHAR
-            guard let low = metadata.popFirst(), let high = metadata.popFirst() else { return nil }
-            _ = low
+            guard metadata.popFirst() != nil, let high = metadata.popFirst() else { return nil }
             self.init(.variable, high == 0 ? 1 : 2)
         case 249...252, 255:  // TINY_, MEDIUM_, LONG_BLOB, BLOB, GEOMETRY
             guard let width = metadata.popFirst(), (1...Self.lengthWidthMax).contains(width) else { return nil }

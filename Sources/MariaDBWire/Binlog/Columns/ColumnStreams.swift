@@ -27,7 +27,7 @@ struct ColumnStreams {
 }
 
 extension ByteBuffer {
-    /// Writes an unsigned LEB128 integer, as ``ByteCursor/varint()`` reads it.
+    /// Writes an unsigned LEB128 integer, as ``ByteReader/varint()`` reads it.
     mutating func writeVarint(_ value: Int) {
         var rest = UInt32(truncatingIfNeeded: value)
         while rest > 0x7F {

@@ -3,17 +3,19 @@ import NIOCore
 /// Restores the binlog events that an ``EventSplitter`` encoded. It is safe on arbitrary input.
 public final class EventJoiner {
     private var end: UInt32 = 0
-    private let streams: ByteBuffer
+    /// The column streams, without their directory.
+    private var streams: ByteBuffer
     /// The unread part of the stream of ANNOTATE_ROWS statement texts.
-    private var texts: Range<Int>
+    private var texts = 0..<0
     private var tables: [RestoredTable] = []
 
     /// - Parameter streams: The concatenated chunks of ``EventSplitter/streams()``.
     /// - Returns: Nil if they are malformed.
     public init?(_ streams: ByteBuffer) {
         self.streams = streams
-        texts = 0..<0
-        guard streams.withUnsafeReadableBytes(read) else { return nil }
+        guard let directoryBytes = streams.withUnsafeReadableBytes(readDirectory) else { return nil }
+        self.streams.moveReaderIndex(forwardBy: directoryBytes)
+        for table in tables where !self.streams.withUnsafeReadableBytes(table.loadDictionaries) { return nil }
     }
 
     /// Restores `length` bytes of events to `output`, consuming their skeleton (headers and non-row data) from `input`.
@@ -26,7 +28,7 @@ public final class EventJoiner {
             input.withUnsafeReadableBytes { skeleton in
                 streams.withUnsafeReadableBytes { streams in
                     var run = RunRestoring(
-                        skeleton: ByteCursor(skeleton), streams: streams,
+                        skeleton: ByteReader(skeleton), streams: streams,
                         output: UnsafeMutableRawBufferPointer(rebasing: space[..<length]))
                     isRight = restore(&run)
                     taken = run.skeleton.position
@@ -40,28 +42,22 @@ public final class EventJoiner {
 
     // MARK: The directory
 
-    private func read(_ bytes: UnsafeRawBufferPointer) -> Bool {
-        var cursor = ByteCursor(bytes)
-        guard let textBytes = cursor.varint(), let count = cursor.varint() else { return false }
-        var plan = StreamPlan(bytesLeft: bytes.count)
-        guard let texts = plan.take(textBytes) else { return false }
-        var outlines: [TableOutline] = []
+    /// Returns the directory's length; nil unless the streams that it lists fill the rest of `bytes` exactly.
+    private func readDirectory(_ bytes: UnsafeRawBufferPointer) -> Int? {
+        var directory = ByteReader(bytes)
+        // This reader only hands out consecutive offsets, which are relative to the end of the directory.
+        var streams = ByteReader(bytes)
+        guard let textBytes = directory.varint(), let count = directory.varint(), let texts = streams.range(textBytes)
+        else { return nil }
+        self.texts = texts
         var columns = 0
         for _ in 0..<count {
-            guard let outline = TableOutline(&cursor, &plan) else { return false }
-            columns += max(1, outline.layout.columns.count)
-            guard columns <= EventColumns.columnsMax + RowLayout.columnsMax else { return false }
-            outlines.append(outline)
-        }
-        // The streams follow the directory, so their offsets are only known once it is parsed.
-        let base = cursor.position
-        guard plan.position == cursor.left else { return false }
-        self.texts = texts.moved(by: base)
-        for outline in outlines {
-            guard let table = outline.table(bytes, base: base) else { return false }
+            guard let table = RestoredTable(directory: &directory, streams: &streams) else { return nil }
+            columns += max(1, table.layout.columns.count)
+            guard columns <= EventColumns.columnsMax + RowLayout.columnsMax else { return nil }
             tables.append(table)
         }
-        return true
+        return streams.position == directory.left ? directory.position : nil
     }
 
     // MARK: Events

@@ -61,13 +61,11 @@ public final class EventSplitter {
         while at < bytes.count {
             guard let header = BinlogEventHeader(bytes, at: at) else { return false }
             let length = Int(header.length)
-            guard length >= BinlogEventHeader.bytes + BinlogEventHeader.checksumBytes, length <= bytes.count - at
+            guard length >= BinlogEvent.bytesMin, length <= bytes.count - at
             else { return false }
-            let covered = length - BinlogEventHeader.checksumBytes
-            var checksum = EventChecksum()
-            checksum.update(UnsafeRawBufferPointer(rebasing: bytes[at..<at + covered]))
-            let trailer = bytes.loadUnaligned(fromByteOffset: at + covered, as: UInt32.self)
-            guard checksum.value == UInt32(littleEndian: trailer) else { return false }
+            guard EventChecksum.isValid(in: UnsafeRawBufferPointer(rebasing: bytes[at..<at + length])) else {
+                return false
+            }
             at += length
         }
         return true
@@ -146,18 +144,4 @@ private struct SeenTableMap {
     /// The TABLE_MAP event's body; empty if the layout came from the cache of earlier events.
     var content: [UInt8]
     var table: Int?
-}
-
-extension BinlogEventHeader {
-    /// Parses the event header at `offset`; nil if fewer than 19 bytes remain.
-    init?(_ bytes: UnsafeRawBufferPointer, at offset: Int) {
-        guard offset >= 0, bytes.count - offset >= Self.bytes else { return nil }
-        func read<Value: FixedWidthInteger>(_ place: Int, _: Value.Type) -> Value {
-            Value(littleEndian: bytes.loadUnaligned(fromByteOffset: offset + place, as: Value.self))
-        }
-        self.init(
-            timestamp: read(0, UInt32.self), type: BinlogEventType(rawValue: bytes[offset + 4]),
-            serverID: read(5, UInt32.self), length: read(9, UInt32.self), logPosition: read(13, UInt32.self),
-            flags: read(17, UInt16.self))
-    }
 }

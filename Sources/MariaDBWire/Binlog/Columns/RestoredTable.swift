@@ -2,20 +2,31 @@
 final class RestoredTable {
     let layout: RowLayout
     var heads = RowImagesCache()
-    private var sections: [RestoredSection?]
+    private var sections: [RestoredSection?] = Array(repeating: nil, count: RowSection.allCases.count)
 
-    /// - Parameter section: Reads one section from the directory.
-    init?(_ layout: RowLayout, mask: UInt8, _ section: (RowLayout) -> RestoredSection?) {
-        self.layout = layout
-        sections = []
-        guard mask >> UInt8(RowSection.allCases.count) == 0 else { return nil }
-        for index in 0..<RowSection.allCases.count {
-            guard mask >> UInt8(index) & 1 != 0 else {
-                sections.append(nil)
-                continue
-            }
-            guard let read = section(layout) else { return nil }
-            sections.append(read)
+    /// Reads the table's directory entry, and assigns its columns the next byte ranges of `streams`.
+    init?(directory: inout ByteReader, streams: inout ByteReader) {
+        guard let count = directory.varint(), count <= RowLayout.columnsMax else { return nil }
+        var columns: [ColumnForm] = []
+        for _ in 0..<count {
+            guard let kind = directory.byte(), let width = directory.byte(),
+                let form = ColumnForm(kind: kind, width: width)
+            else { return nil }
+            columns.append(form)
+        }
+        layout = RowLayout(columns: columns)
+        guard let mask = directory.byte(), mask >> sections.count == 0 else { return nil }
+        for index in sections.indices where mask >> index & 1 != 0 {
+            guard let nulls = directory.varint().flatMap({ streams.range($0) }) else { return nil }
+            let decoders = columns.compactMap { ColumnCursor($0, directory: &directory, streams: &streams) }
+            guard decoders.count == count else { return nil }
+            sections[index] = RestoredSection(nulls: nulls, decoders)
+        }
+    }
+
+    func loadDictionaries(_ streams: UnsafeRawBufferPointer) -> Bool {
+        sections.compactMap { $0?.columns }.allSatisfy { columns in
+            columns.indices.allSatisfy { columns[$0].loadDictionary(streams) }
         }
     }
 
@@ -48,7 +59,7 @@ final class RestoredTable {
 final class RestoredSection {
     /// The unread part of the stream of null bitmaps.
     private var nulls: Range<Int>
-    private let columns: UnsafeMutableBufferPointer<ColumnCursor>
+    fileprivate let columns: UnsafeMutableBufferPointer<ColumnCursor>
 
     init(nulls: Range<Int>, _ columns: [ColumnCursor]) {
         self.nulls = nulls

@@ -26,8 +26,8 @@ struct RowImages {
 
     /// - Parameter content: The rows event without common header and checksum. The rows themselves may be missing.
     init?(_ content: UnsafeRawBufferPointer, images: Int, columns: Int) {
-        var bytes = ByteCursor(content)
-        guard bytes.skip(8), bytes.lengthEncoded() == columns else { return nil }
+        var bytes = ByteReader(content)
+        guard bytes.skip(8), bytes.lengthEncoded() == UInt64(columns) else { return nil }
         present = []
         for _ in 0..<images {
             guard let bitmap = bytes.take((columns + 7) / 8) else { return nil }

@@ -1,6 +1,6 @@
 /// Writes decoded binlog events into a buffer of exactly their total length.
 struct RunRestoring {
-    var skeleton: ByteCursor
+    var skeleton: ByteReader
     let streams: UnsafeRawBufferPointer
     private let output: UnsafeMutableRawBufferPointer
     /// Output offsets: the current event's start, the next byte to write, and the end of the event's body.
@@ -8,7 +8,7 @@ struct RunRestoring {
     private var position = 0
     private var contentEnd = 0
 
-    init(skeleton: ByteCursor, streams: UnsafeRawBufferPointer, output: UnsafeMutableRawBufferPointer) {
+    init(skeleton: ByteReader, streams: UnsafeRawBufferPointer, output: UnsafeMutableRawBufferPointer) {
         self.skeleton = skeleton
         self.streams = streams
         self.output = output
@@ -26,7 +26,7 @@ struct RunRestoring {
     /// Reads the next encoded event header; nil if the event does not fit in the output.
     mutating func header() -> BinlogEventHeader? {
         guard let bytes = skeleton.take(BinlogEventHeader.bytes), let header = BinlogEventHeader(bytes, at: 0),
-            Int(header.length) >= BinlogEventHeader.bytes + BinlogEventHeader.checksumBytes,
+            Int(header.length) >= BinlogEvent.bytesMin,
             Int(header.length) <= left
         else { return nil }
         return header
@@ -73,8 +73,6 @@ struct RunRestoring {
     /// - Precondition: The event's body is complete.
     mutating func close() {
         precondition(position == contentEnd, "an event of \(contentEnd - start) bytes ends after \(position - start)")
-        var checksum = EventChecksum()
-        checksum.update(UnsafeRawBufferPointer(rebasing: output[start..<position]))
-        write(checksum.value)
+        write(EventChecksum.of(UnsafeRawBufferPointer(output)[start..<position]))
     }
 }

@@ -49,15 +49,9 @@ public struct LoggedTransaction: Sendable {
     }
 
     private mutating func readEvent(from rest: inout ByteBuffer) throws(BinlogDecodingError) {
-        guard let header = BinlogEventHeader(rest, at: rest.readerIndex),
-            header.length >= BinlogEventHeader.bytes + BinlogEventHeader.checksumBytes,
-            let event = rest.readSlice(length: Int(header.length))
-        else { throw BinlogDecodingError("an event is truncated") }
-        var trailer = event
-        guard var body = trailer.readSlice(length: event.readableBytes - BinlogEventHeader.checksumBytes),
-            trailer.readInteger(endianness: .little, as: UInt32.self) == EventChecksum.of(body)
-        else { throw BinlogDecodingError("an event has a wrong checksum") }
-        body.moveReaderIndex(forwardBy: BinlogEventHeader.bytes)
+        guard let next = rest.readEvent() else { throw BinlogDecodingError("an event is truncated") }
+        guard next.hasValidChecksum else { throw BinlogDecodingError("an event has a wrong checksum") }
+        let (header, event, body) = (next.header, next.bytes, next.body)
         guard gtid != nil else {
             guard let head = GTIDEvent(header: header, body: body) else {
                 throw BinlogDecodingError("\(header.type) is outside any transaction")

@@ -11,23 +11,16 @@ public final class LoggedTable: Sendable {
     let body: ByteBuffer
 
     init(_ event: ByteBuffer, body: ByteBuffer) throws(BinlogDecodingError) {
-        var rest = body
-        guard let map = TableMapEvent(event), rest.readSlice(length: 8) != nil, Self.skipName(&rest),
-            Self.skipName(&rest), let types = rest.readLengthEncodedSlice(),
-            (1...RowLayout.columnsMax).contains(types.readableBytes), let metadata = rest.readLengthEncodedSlice()
+        guard let map = TableMapEvent(event),
+            var fields = body.withUnsafeReadableBytes({ RowLayout.fields(ofTableMap: $0) }), !fields.types.isEmpty
         else { throw BinlogDecodingError("a table map is damaged") }
-        var unread = ArraySlice(metadata.readableBytesView)
         var columns: [LoggedColumn] = []
-        for type in types.readableBytesView {
-            do { columns.append(try LoggedColumn(type: type, metadata: &unread)) } catch {
+        for type in body.slice().readableBytesView[fields.types] {
+            do { columns.append(try LoggedColumn(type: type, metadata: &fields.metadata)) } catch {
                 throw BinlogDecodingError("\(map.table.schema).\(map.table.name): \(error)")
             }
         }
         (name, self.columns, id, self.body) = (map.table, columns, map.id, body)
-    }
-
-    private static func skipName(_ bytes: inout ByteBuffer) -> Bool {
-        bytes.readInteger(as: UInt8.self).flatMap { bytes.readSlice(length: Int($0) + 1) } != nil
     }
 
     /// Takes one row image off `rows`: a bitmap of its NULLs, then the other values.

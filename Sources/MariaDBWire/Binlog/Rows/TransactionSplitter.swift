@@ -30,7 +30,7 @@ public struct TransactionSplitter: Sendable {
         var transactions: [ByteBuffer] = []
         while let header = BinlogEventHeader(pending, at: pending.readerIndex) {
             let length = Int(header.length)
-            guard (BinlogEventHeader.bytes + BinlogEventHeader.checksumBytes...Self.eventBytesMax).contains(length)
+            guard (BinlogEvent.bytesMin...Self.eventBytesMax).contains(length)
             else { throw BinlogDecodingError("the binary log is damaged: an event has the length \(length)") }
             guard header.type != .startEncryption else { throw BinlogDecodingError("the binary log is encrypted") }
             guard let event = pending.readSlice(length: length) else { break }
@@ -60,16 +60,5 @@ public struct TransactionSplitter: Sendable {
             : header.type == .xid || header.type == .xaPrepare
                 || (header.type == .query && QueryEvent.isCommitOrRollback(event.readableBytesView))
         if isLast, let complete = open.take() { transactions.append(complete) }
-    }
-}
-
-extension GTIDEvent {
-    /// Reads the GTID event with which `events` begin.
-    public init?(_ events: ByteBuffer) {
-        var body = events
-        guard let header = BinlogEventHeader(events, at: events.readerIndex),
-            body.readSlice(length: BinlogEventHeader.bytes) != nil
-        else { return nil }
-        self.init(header: header, body: body)
     }
 }
