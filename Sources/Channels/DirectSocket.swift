@@ -13,20 +13,20 @@ public final class DirectSocket: ChannelOutboundHandler {
     public typealias OutboundIn = ByteBuffer
     public typealias OutboundOut = ByteBuffer
 
-    private struct Write {
+    private struct PendingWrite {
         var bytes: ByteBuffer
         var promise: EventLoopPromise<Void>?
     }
 
     /// Writes up to this total size are coalesced into one system call.
-    static let togetherBytesMax = 16 << 10
+    static let coalescedBytesMax = 16 << 10
 
     /// The socket's file descriptor; valid while the channel is active.
     private var socket: NIOBSDSocket.Handle?
     private var context: ChannelHandlerContext?
     /// The writes since the last flush. The first is stored inline, as there is rarely more than one.
-    private var first: Write?
-    private var others: [Write] = []
+    private var first: PendingWrite?
+    private var others: [PendingWrite] = []
     /// The number of writes that are pending in SwiftNIO's queue.
     private var queued = 0
 
@@ -55,7 +55,7 @@ public final class DirectSocket: ChannelOutboundHandler {
     }
 
     public func write(context: ChannelHandlerContext, data: NIOAny, promise: EventLoopPromise<Void>?) {
-        let write = Write(bytes: unwrapOutboundIn(data), promise: promise)
+        let write = PendingWrite(bytes: unwrapOutboundIn(data), promise: promise)
         if first == nil { first = write } else { others.append(write) }
     }
 
@@ -70,7 +70,7 @@ public final class DirectSocket: ChannelOutboundHandler {
     private func flushSeveral(to socket: CInt, _ context: ChannelHandlerContext) {
         guard var together = first else { return }
         let bytes = others.reduce(together.bytes.readableBytes) { $0 + $1.bytes.readableBytes }
-        guard bytes <= Self.togetherBytesMax, others.allSatisfy({ $0.promise == nil }), together.promise == nil else {
+        guard bytes <= Self.coalescedBytesMax, others.allSatisfy({ $0.promise == nil }), together.promise == nil else {
             return flushInTurn(to: socket, context)
         }
         for other in others { together.bytes.writeImmutableBuffer(other.bytes) }
@@ -99,7 +99,7 @@ public final class DirectSocket: ChannelOutboundHandler {
         for promise in done { promise.succeed() }
     }
 
-    private func send(_ write: Write, to socket: CInt, _ context: ChannelHandlerContext) {
+    private func send(_ write: PendingWrite, to socket: CInt, _ context: ChannelHandlerContext) {
         guard let rest = sent(write, to: socket, more: false) else {
             write.promise?.succeed()
             return
@@ -111,7 +111,7 @@ public final class DirectSocket: ChannelOutboundHandler {
     /// - Parameter more: Whether more bytes follow immediately (MSG_MORE).
     /// - Returns: The bytes that the socket did not accept. After an error that is all of them, so SwiftNIO hits the
     ///   error too and closes the channel.
-    private func sent(_ write: Write, to socket: CInt, more: Bool) -> Write? {
+    private func sent(_ write: PendingWrite, to socket: CInt, more: Bool) -> PendingWrite? {
         let flags = CInt(MSG_NOSIGNAL | MSG_DONTWAIT | (more ? MSG_MORE : 0))
         let count = write.bytes.readableBytes
         var sent = 0
@@ -135,7 +135,7 @@ public final class DirectSocket: ChannelOutboundHandler {
         context.flush()
     }
 
-    private func queue(_ write: Write, _ context: ChannelHandlerContext) {
+    private func queue(_ write: PendingWrite, _ context: ChannelHandlerContext) {
         queued += 1
         let done = context.eventLoop.makePromise(of: Void.self)
         done.futureResult.assumeIsolated().whenComplete { [self] result in

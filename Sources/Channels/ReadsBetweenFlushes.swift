@@ -10,7 +10,7 @@ public final class ReadsBetweenFlushes: ChannelDuplexHandler {
     public typealias OutboundIn = ByteBuffer
     public typealias OutboundOut = ByteBuffer
 
-    private enum Event {
+    private enum InboundEvent {
         case read(NIOAny)
         case readComplete
         case failure(any Error)
@@ -22,7 +22,7 @@ public final class ReadsBetweenFlushes: ChannelDuplexHandler {
     private var isReleasing = false
     /// The deferred events. This is rare, so it is an array: an empty `CircularBuffer` would take half a kilobyte per
     /// connection.
-    private var held: [Event] = []
+    private var held: [InboundEvent] = []
 
     public init() {}
 
@@ -40,18 +40,18 @@ public final class ReadsBetweenFlushes: ChannelDuplexHandler {
         if isOpen { context.fireChannelReadComplete() } else { hold(.readComplete, context) }
     }
 
-    public func errorCaught(context: ChannelHandlerContext, error: any Error) { handOn(.failure(error), context) }
+    public func errorCaught(context: ChannelHandlerContext, error: any Error) { deliver(.failure(error), context) }
 
-    public func channelInactive(context: ChannelHandlerContext) { handOn(.inactive, context) }
+    public func channelInactive(context: ChannelHandlerContext) { deliver(.inactive, context) }
 
     /// Whether inbound events can be forwarded immediately.
     private var isOpen: Bool { flushes == 0 && !isReleasing && held.isEmpty }
 
-    private func handOn(_ event: Event, _ context: ChannelHandlerContext) {
+    private func deliver(_ event: InboundEvent, _ context: ChannelHandlerContext) {
         if isOpen { fire(event, context) } else { hold(event, context) }
     }
 
-    private func hold(_ event: Event, _ context: ChannelHandlerContext) {
+    private func hold(_ event: InboundEvent, _ context: ChannelHandlerContext) {
         held.append(event)
         guard held.count == 1, !isReleasing else { return }
         let bound = NIOLoopBound((self, context), eventLoop: context.eventLoop)
@@ -72,7 +72,7 @@ public final class ReadsBetweenFlushes: ChannelDuplexHandler {
         isReleasing = false
     }
 
-    private func fire(_ event: Event, _ context: ChannelHandlerContext) {
+    private func fire(_ event: InboundEvent, _ context: ChannelHandlerContext) {
         switch event {
         case .read(let data): context.fireChannelRead(data)
         case .readComplete: context.fireChannelReadComplete()

@@ -26,57 +26,177 @@ enum Keyword: UInt8, Sendable {
     /// LAST_INSERT_ID(), `@@last_insert_id` and `@@identity`, which only the connection that wrote can answer.
     case lastInsertID
 
-    static func of(_ bytes: some Collection<UInt8>) -> Keyword? { WordKey(bytes).flatMap { table[$0] } }
+    static func of(_ bytes: some Collection<UInt8>) -> Keyword? { KeywordKey(bytes).flatMap { table[$0] } }
 
-    private static let table = WordTable<Keyword>(verbs + parts + structure + functions)
+    private static let table = KeywordTable<Keyword>(verbs + parts + structure + functions)
 
-    private static let verbs: [(WordKey, Keyword)] = [
-        (WordKey("SELECT"), .select), (WordKey("WITH"), .with), (WordKey("VALUES"), .values),
-        (WordKey("INSERT"), .insert), (WordKey("REPLACE"), .replace), (WordKey("UPDATE"), .update),
-        (WordKey("DELETE"), .delete), (WordKey("TRUNCATE"), .truncate), (WordKey("LOAD"), .load),
-        (WordKey("CREATE"), .create), (WordKey("ALTER"), .alter), (WordKey("DROP"), .drop),
-        (WordKey("RENAME"), .rename), (WordKey("BEGIN"), .begin), (WordKey("START"), .start),
-        (WordKey("COMMIT"), .commit), (WordKey("ROLLBACK"), .rollback), (WordKey("SAVEPOINT"), .savepoint),
-        (WordKey("RELEASE"), .release), (WordKey("XA"), .xa), (WordKey("SET"), .set), (WordKey("USE"), .use),
-        (WordKey("SHOW"), .show), (WordKey("DESC"), .describe), (WordKey("DESCRIBE"), .describe),
-        (WordKey("EXPLAIN"), .explain), (WordKey("CALL"), .call), (WordKey("DO"), .do), (WordKey("KILL"), .kill),
-        (WordKey("HELP"), .help), (WordKey("PREPARE"), .prepare), (WordKey("EXECUTE"), .execute),
-        (WordKey("DEALLOCATE"), .deallocate), (WordKey("LOCK"), .lock), (WordKey("UNLOCK"), .unlock),
-        (WordKey("HANDLER"), .handler), (WordKey("FLUSH"), .flush),
+    private static let verbs: [(KeywordKey, Keyword)] = [
+        (KeywordKey("SELECT"), .select), (KeywordKey("WITH"), .with), (KeywordKey("VALUES"), .values),
+        (KeywordKey("INSERT"), .insert), (KeywordKey("REPLACE"), .replace), (KeywordKey("UPDATE"), .update),
+        (KeywordKey("DELETE"), .delete), (KeywordKey("TRUNCATE"), .truncate), (KeywordKey("LOAD"), .load),
+        (KeywordKey("CREATE"), .create), (KeywordKey("ALTER"), .alter), (KeywordKey("DROP"), .drop),
+        (KeywordKey("RENAME"), .rename), (KeywordKey("BEGIN"), .begin), (KeywordKey("START"), .start),
+        (KeywordKey("COMMIT"), .commit), (KeywordKey("ROLLBACK"), .rollback), (KeywordKey("SAVEPOINT"), .savepoint),
+        (KeywordKey("RELEASE"), .release), (KeywordKey("XA"), .xa), (KeywordKey("SET"), .set),
+        (KeywordKey("USE"), .use),
+        (KeywordKey("SHOW"), .show), (KeywordKey("DESC"), .describe), (KeywordKey("DESCRIBE"), .describe),
+        (KeywordKey("EXPLAIN"), .explain), (KeywordKey("CALL"), .call), (KeywordKey("DO"), .do),
+        (KeywordKey("KILL"), .kill),
+        (KeywordKey("HELP"), .help), (KeywordKey("PREPARE"), .prepare), (KeywordKey("EXECUTE"), .execute),
+        (KeywordKey("DEALLOCATE"), .deallocate), (KeywordKey("LOCK"), .lock), (KeywordKey("UNLOCK"), .unlock),
+        (KeywordKey("HANDLER"), .handler), (KeywordKey("FLUSH"), .flush),
     ]
 
-    private static let parts: [(WordKey, Keyword)] = [
-        (WordKey("FOR"), .for), (WordKey("INTO"), .into), (WordKey("PROCEDURE"), .procedure), (WordKey("NEXT"), .next),
-        (WordKey("PREVIOUS"), .previous), (WordKey("RETURNING"), .returning),
-        (WordKey("SQL_CALC_FOUND_ROWS"), .foundRowsHint), (WordKey("TEMPORARY"), .temporary),
-        (WordKey("TRANSACTION"), .transaction), (WordKey("READ"), .read), (WordKey("ONLY"), .only),
-        (WordKey("SESSION"), .session), (WordKey("GLOBAL"), .global), (WordKey("ROLE"), .role),
-        (WordKey("PASSWORD"), .password), (WordKey("STATEMENT"), .statement), (WordKey("DEFAULT"), .default),
-        (WordKey("QUERY"), .query), (WordKey("CONNECTION"), .connection), (WordKey("HARD"), .hard),
-        (WordKey("SOFT"), .soft), (WordKey("WARNINGS"), .warnings), (WordKey("ERRORS"), .errors),
-        (WordKey("NEXTVAL"), .sequenceValue), (WordKey("CURRVAL"), .sequenceValue),
-        (WordKey("LASTVAL"), .sequenceValue), (WordKey("SETVAL"), .sequenceValue), (WordKey("TIMESTAMP"), .timestamp),
-        (WordKey("RAND_SEED1"), .randomSeed), (WordKey("RAND_SEED2"), .randomSeed),
-        (WordKey("SESSION_TRACK_SYSTEM_VARIABLES"), .sessionTrack), (WordKey("SESSION_TRACK_SCHEMA"), .sessionTrack),
-        (WordKey("SESSION_TRACK_STATE_CHANGE"), .sessionTrack),
-        (WordKey("SESSION_TRACK_TRANSACTION_INFO"), .sessionTrack), (WordKey("GET_LOCK"), .namedLock),
-        (WordKey("AUTOCOMMIT"), .autocommit), (WordKey("TX_READ_ONLY"), .readOnlyMode),
-        (WordKey("TRANSACTION_READ_ONLY"), .readOnlyMode), (WordKey("INFORMATION_SCHEMA"), .systemSchema),
-        (WordKey("PERFORMANCE_SCHEMA"), .systemSchema), (WordKey("MYSQL"), .systemSchema),
-        (WordKey("SYS"), .systemSchema), (WordKey("PROCESSLIST"), .systemSchema),
-        (WordKey("WARNING_COUNT"), .lastStatementFunction), (WordKey("ERROR_COUNT"), .lastStatementFunction),
-        (WordKey("FOUND_ROWS"), .foundRows), (WordKey("ROW_COUNT"), .lastStatementFunction),
-        (WordKey("LAST_INSERT_ID"), .lastInsertID), (WordKey("IDENTITY"), .lastInsertID),
+    private static let parts: [(KeywordKey, Keyword)] = [
+        (KeywordKey("FOR"), .for), (KeywordKey("INTO"), .into), (KeywordKey("PROCEDURE"), .procedure),
+        (KeywordKey("NEXT"), .next),
+        (KeywordKey("PREVIOUS"), .previous), (KeywordKey("RETURNING"), .returning),
+        (KeywordKey("SQL_CALC_FOUND_ROWS"), .foundRowsHint), (KeywordKey("TEMPORARY"), .temporary),
+        (KeywordKey("TRANSACTION"), .transaction), (KeywordKey("READ"), .read), (KeywordKey("ONLY"), .only),
+        (KeywordKey("SESSION"), .session), (KeywordKey("GLOBAL"), .global), (KeywordKey("ROLE"), .role),
+        (KeywordKey("PASSWORD"), .password), (KeywordKey("STATEMENT"), .statement), (KeywordKey("DEFAULT"), .default),
+        (KeywordKey("QUERY"), .query), (KeywordKey("CONNECTION"), .connection), (KeywordKey("HARD"), .hard),
+        (KeywordKey("SOFT"), .soft), (KeywordKey("WARNINGS"), .warnings), (KeywordKey("ERRORS"), .errors),
+        (KeywordKey("NEXTVAL"), .sequenceValue), (KeywordKey("CURRVAL"), .sequenceValue),
+        (KeywordKey("LASTVAL"), .sequenceValue), (KeywordKey("SETVAL"), .sequenceValue),
+        (KeywordKey("TIMESTAMP"), .timestamp),
+        (KeywordKey("RAND_SEED1"), .randomSeed), (KeywordKey("RAND_SEED2"), .randomSeed),
+        (KeywordKey("SESSION_TRACK_SYSTEM_VARIABLES"), .sessionTrack),
+        (KeywordKey("SESSION_TRACK_SCHEMA"), .sessionTrack),
+        (KeywordKey("SESSION_TRACK_STATE_CHANGE"), .sessionTrack),
+        (KeywordKey("SESSION_TRACK_TRANSACTION_INFO"), .sessionTrack), (KeywordKey("GET_LOCK"), .namedLock),
+        (KeywordKey("AUTOCOMMIT"), .autocommit), (KeywordKey("TX_READ_ONLY"), .readOnlyMode),
+        (KeywordKey("TRANSACTION_READ_ONLY"), .readOnlyMode), (KeywordKey("INFORMATION_SCHEMA"), .systemSchema),
+        (KeywordKey("PERFORMANCE_SCHEMA"), .systemSchema), (KeywordKey("MYSQL"), .systemSchema),
+        (KeywordKey("SYS"), .systemSchema), (KeywordKey("PROCESSLIST"), .systemSchema),
+        (KeywordKey("WARNING_COUNT"), .lastStatementFunction), (KeywordKey("ERROR_COUNT"), .lastStatementFunction),
+        (KeywordKey("FOUND_ROWS"), .foundRows), (KeywordKey("ROW_COUNT"), .lastStatementFunction),
+        (KeywordKey("LAST_INSERT_ID"), .lastInsertID), (KeywordKey("IDENTITY"), .lastInsertID),
     ]
 
-    private static let structure: [(WordKey, Keyword)] = [
+    private static let structure: [(KeywordKey, Keyword)] = [
         "ALL", "AND", "ANY", "AS", "BETWEEN", "BINARY", "BY", "CASE", "CROSS", "DISTINCT", "DISTINCTROW", "DIV", "ELSE",
         "END", "ESCAPE", "EXCEPT", "EXISTS", "FORCE", "FROM", "GROUP", "HAVING", "IGNORE", "IN", "INDEX", "INNER",
         "INTERSECT", "INTERVAL", "IS", "JOIN", "KEY", "LATERAL", "LIKE", "LIMIT", "MATCHED", "NATURAL",
         "NOT", "OFFSET", "ON", "OR", "ORDER", "OVER", "PARTITION", "RECURSIVE", "REGEXP", "RLIKE", "ROWS", "RANGE",
         "SEPARATOR", "SOME", "STRAIGHT_JOIN", "THEN", "UNION", "USING", "WHEN", "WHERE", "XOR", "AGAINST", "ROW",
         "CHAR", "VARCHAR", "DECIMAL", "NUMERIC", "DOUBLE", "FLOAT", "SIGNED", "UNSIGNED", "PRIMARY", "COLUMNS", "PATH",
-    ].map { (WordKey($0), .beforeParenthesis) }
+    ].map { (KeywordKey($0), .beforeParenthesis) }
 
-    private static let functions: [(WordKey, Keyword)] = PureFunctions.names.map { (WordKey($0), .pureFunction) }
+    private static let functions: [(KeywordKey, Keyword)] = PureFunctions.names.map { (KeywordKey($0), .pureFunction) }
+}
+
+/// Functions that a replica may answer: without side effects, and with the same answer on every member that holds the
+/// same rows and the same session variables. What is not here (and every stored function) makes a statement go to the
+/// leader.
+enum PureFunctions {
+    static let names: [StaticString] = aggregates + numbers + texts + times + conditions + json + windows + others
+
+    private static let aggregates: [StaticString] = [
+        "AVG", "BIT_AND", "BIT_OR", "BIT_XOR", "COUNT", "GROUP_CONCAT", "JSON_ARRAYAGG", "JSON_OBJECTAGG", "MAX", "MIN",
+        "STD", "STDDEV", "STDDEV_POP", "STDDEV_SAMP", "SUM", "VARIANCE", "VAR_POP", "VAR_SAMP",
+    ]
+    private static let numbers: [StaticString] = [
+        "ABS", "ACOS", "ASIN", "ATAN", "ATAN2", "BIT_COUNT", "CEIL", "CEILING", "CONV", "COS", "COT", "CRC32", "CRC32C",
+        "DEGREES", "EXP", "FLOOR", "LN", "LOG", "LOG10", "LOG2", "MOD", "PI", "POW", "POWER", "RADIANS", "ROUND",
+        "SIGN", "SIN", "SQRT", "TAN", "TRUNCATE", "GREATEST", "LEAST", "OCT", "BIN", "HEX", "UNHEX",
+    ]
+    private static let texts: [StaticString] = [
+        "ASCII", "BIT_LENGTH", "CHARACTER_LENGTH", "CHAR_LENGTH", "CHR", "CONCAT", "CONCAT_WS", "ELT", "EXPORT_SET",
+        "EXTRACTVALUE", "FIELD", "FIND_IN_SET", "FORMAT", "FROM_BASE64", "INSTR", "LCASE", "LEFT", "LENGTH",
+        "LENGTHB", "LOCATE", "LOWER", "LPAD", "LTRIM", "MAKE_SET", "MATCH", "MD5", "MID", "NATURAL_SORT_KEY",
+        "OCTET_LENGTH", "ORD", "POSITION", "QUOTE", "REGEXP_INSTR", "REGEXP_REPLACE", "REGEXP_SUBSTR", "REPEAT",
+        "REVERSE", "RIGHT", "RPAD", "RTRIM", "SHA", "SHA1", "SHA2", "SOUNDEX", "SPACE", "STRCMP", "SUBSTR",
+        "SUBSTRING", "SUBSTRING_INDEX", "TO_BASE64", "TO_CHAR", "TRIM", "UCASE", "UPPER", "WEIGHT_STRING", "SFORMAT",
+        "COMPRESS", "UNCOMPRESS", "UNCOMPRESSED_LENGTH", "AES_DECRYPT", "AES_ENCRYPT",
+    ]
+    private static let times: [StaticString] = [
+        "ADDDATE", "ADDTIME", "ADD_MONTHS", "CONVERT_TZ", "CURDATE", "CURRENT_DATE", "CURRENT_TIME",
+        "CURRENT_TIMESTAMP", "CURTIME", "DATE", "DATEDIFF", "DATE_ADD", "DATE_FORMAT", "DATE_SUB", "DAY", "DAYNAME",
+        "DAYOFMONTH", "DAYOFWEEK", "DAYOFYEAR", "EXTRACT", "FROM_DAYS", "FROM_UNIXTIME", "GET_FORMAT", "HOUR",
+        "LAST_DAY", "LOCALTIME", "LOCALTIMESTAMP", "MAKEDATE", "MAKETIME", "MICROSECOND", "MINUTE", "MONTH",
+        "MONTHNAME", "NOW", "PERIOD_ADD", "PERIOD_DIFF", "QUARTER", "SECOND", "SEC_TO_TIME", "STR_TO_DATE", "SUBDATE",
+        "SUBTIME", "SYSDATE", "TIME", "TIMEDIFF", "TIMESTAMPADD", "TIMESTAMPDIFF", "TIME_FORMAT",
+        "TIME_TO_SEC", "TO_DAYS", "TO_SECONDS", "UNIX_TIMESTAMP", "UTC_DATE", "UTC_TIME", "UTC_TIMESTAMP", "WEEK",
+        "WEEKDAY", "WEEKOFYEAR", "YEAR", "YEARWEEK",
+    ]
+    private static let conditions: [StaticString] = [
+        "CAST", "COALESCE", "CONVERT", "IF", "IFNULL", "ISNULL", "NULLIF", "NVL", "NVL2",
+        "COLLATION", "COERCIBILITY",
+    ]
+    private static let json: [StaticString] = [
+        "JSON_ARRAY", "JSON_ARRAY_APPEND", "JSON_ARRAY_INSERT", "JSON_COMPACT", "JSON_CONTAINS",
+        "JSON_CONTAINS_PATH", "JSON_DEPTH", "JSON_DETAILED", "JSON_EQUALS", "JSON_EXISTS", "JSON_EXTRACT",
+        "JSON_INSERT", "JSON_KEYS", "JSON_LENGTH", "JSON_LOOSE", "JSON_MERGE", "JSON_MERGE_PATCH",
+        "JSON_MERGE_PRESERVE", "JSON_NORMALIZE", "JSON_OBJECT", "JSON_OVERLAPS", "JSON_PRETTY", "JSON_QUERY",
+        "JSON_QUOTE", "JSON_REMOVE", "JSON_REPLACE", "JSON_SEARCH", "JSON_SET", "JSON_TABLE", "JSON_TYPE",
+        "JSON_UNQUOTE", "JSON_VALID", "JSON_VALUE",
+    ]
+    private static let windows: [StaticString] = [
+        "CUME_DIST", "DENSE_RANK", "FIRST_VALUE", "LAG", "LAST_VALUE", "LEAD", "MEDIAN", "NTH_VALUE", "NTILE",
+        "PERCENTILE_CONT", "PERCENTILE_DISC", "PERCENT_RANK", "RANK", "ROW_NUMBER",
+    ]
+    private static let others: [StaticString] = [
+        "INET6_ATON", "INET6_NTOA", "INET_ATON", "INET_NTOA", "IS_IPV4", "IS_IPV6", "IS_IPV4_COMPAT", "IS_IPV4_MAPPED",
+        "ST_ASTEXT", "ST_ASWKT", "ST_ASBINARY", "ST_CONTAINS", "ST_DISTANCE", "ST_DISTANCE_SPHERE", "ST_EQUALS",
+        "ST_GEOMFROMTEXT", "ST_INTERSECTS", "ST_WITHIN", "ST_X", "ST_Y", "ST_AREA", "ST_LENGTH", "ST_SRID", "POINT",
+    ]
+}
+
+/// A word of at most 32 bytes, in capitals, for look-ups that allocate nothing.
+struct KeywordKey: Hashable {
+    private var parts: SIMD4<UInt64> = .zero
+
+    static let bytesMax = 32
+
+    /// Nil if the word is too long to be a keyword.
+    init?(_ bytes: some Collection<UInt8>) {
+        guard bytes.count <= Self.bytesMax else { return nil }
+        var index = 0
+        for byte in bytes {
+            let capital = (UInt8(ascii: "a")...UInt8(ascii: "z")).contains(byte) ? byte & 0xDF : byte
+            parts[index >> 3] |= UInt64(capital) << UInt64((index & 7) * 8)
+            index += 1
+        }
+    }
+
+    init(_ word: StaticString) {
+        guard let key = word.withUTF8Buffer({ KeywordKey($0) }) else {
+            preconditionFailure("\(word) is too long for a keyword")
+        }
+        self = key
+    }
+
+    var bucket: Int {
+        var mixed = parts[0] &* 0x9E37_79B9_7F4A_7C15
+        mixed ^= (parts[1] &+ parts[2] &* 31 &+ parts[3] &* 131) &* 0xC2B2_AE3D_27D4_EB4F
+        return Int(truncatingIfNeeded: mixed >> 40)
+    }
+}
+
+/// A keyword hash table with open addressing in one array, so that a lookup takes a few comparisons.
+struct KeywordTable<Value>: Sendable where Value: Sendable {
+    private var slots: [(key: KeywordKey, value: Value)?]
+    private let mask: Int
+
+    init(_ entries: [(KeywordKey, Value)]) {
+        var size = 64
+        while size < entries.count * 3 { size *= 2 }
+        slots = Array(repeating: nil, count: size)
+        mask = size - 1
+        for (key, value) in entries {
+            var index = key.bucket & mask
+            while let slot = slots[index], slot.key != key { index = (index + 1) & mask }
+            slots[index] = (key, value)
+        }
+    }
+
+    subscript(key: KeywordKey) -> Value? {
+        var index = key.bucket & mask
+        while let slot = slots[index] {
+            if slot.key == key { return slot.value }
+            index = (index + 1) & mask
+        }
+        return nil
+    }
 }

@@ -13,12 +13,12 @@ extension StatementClassifier {
             case .word where isFirst && keyword == .password:
                 return rest(StatementSummary(verb: .atomicWrite, route: .leader, effects: .writes))
             case .word where isFirst && (keyword == .role || keyword == .default || matches(token, "PATH")):
-                summary.effects.formUnion([.leaderOnly, .untold])
+                summary.effects.formUnion([.leaderOnly, .unreplayable])
             case .word where last?.keyword == .session && matches(token, "AUTHORIZATION"):
                 summary.effects.insert(.changesAccount)
             case .word where keyword == .global: summary.effects.insert(.writes)
             case .word where keyword == .timestamp || keyword == .randomSeed:
-                summary.effects.formUnion([.leaderOnly, .untold])
+                summary.effects.formUnion([.leaderOnly, .unreplayable])
             case .word where keyword == .sessionTrack: summary.effects.insert(.tracking)
             case .systemVariable:
                 noteAssigned(token, &summary)
@@ -55,14 +55,14 @@ extension StatementClassifier {
         }
         if onlyOurs, summary.consistency != nil || summary.after != nil { summary.verb = .proxySetting }
         let atLeader: StatementEffects = [
-            .writes, .userVariables, .nextTransaction, .opaque, .untold, .unreported, .tracking,
+            .writes, .userVariables, .nextTransaction, .opaque, .unreplayable, .unreported, .tracking,
         ]
         if !summary.effects.isDisjoint(with: atLeader) { summary.route = .leader }
         return summary
     }
 
     private func matches(_ token: SQLToken, _ word: StaticString) -> Bool {
-        WordKey(bytes[token.range]) == WordKey(word)
+        KeywordKey(bytes[token.range]) == KeywordKey(word)
     }
 
     /// Classifies `SET STATEMENT name = value, … FOR …`, which is routed like the statement after FOR.
@@ -74,13 +74,14 @@ extension StatementClassifier {
                 guard var summary = statement() else { break }
                 summary.route = max(summary.route, settings.route)
                 summary.effects.formUnion(settings.effects)
-                summary.hasOwnSettings = true
+                summary.usesSetStatement = true
                 summary.syncsReads = summary.syncsReads ?? settings.syncsReads
                 return summary
             }
             if token.kind == .word || token.kind == .number {
                 let word = String(decoding: bytes[token.range], as: UTF8.self).lowercased()
-                settings.syncsReads = SyncWait.syncsReads(variable: previousWord, value: word) ?? settings.syncsReads
+                settings.syncsReads =
+                    WsrepSyncWait.syncsReads(variable: previousWord, value: word) ?? settings.syncsReads
                 previousWord = word
             }
             // Changing tx_read_only must not reach a replica. Complex values go to the leader too; drivers never send
@@ -108,7 +109,7 @@ extension StatementClassifier {
     /// Records the effects of assigning a system variable, as in `@@session.timestamp = …`.
     private func noteAssigned(_ token: SQLToken, _ summary: inout StatementSummary) {
         switch keywordOfVariable(token) {
-        case .timestamp, .randomSeed: summary.effects.formUnion([.leaderOnly, .untold])
+        case .timestamp, .randomSeed: summary.effects.formUnion([.leaderOnly, .unreplayable])
         case .sessionTrack: summary.effects.insert(.tracking)
         default: break
         }
@@ -128,5 +129,57 @@ extension StatementClassifier {
 
     private func unquoted(_ token: SQLToken) -> String {
         String(decoding: bytes[(token.range.lowerBound + 1)..<(token.range.upperBound - 1)], as: UTF8.self)
+    }
+}
+
+/// Extracts the lower-case names of the session system variables that a `SET` assigns.
+///
+/// Only needed for the rare statements whose effect the server does not report.
+public enum AssignedVariables {
+    /// - Returns: The assigned variables; nil unless `text` is a single `SET`. For `SET STATEMENT … FOR …`, these are
+    ///   the temporary assignments before FOR.
+    public static func names(in text: UnsafeRawBufferPointer, dialect: SQLDialect = []) -> Set<String>? {
+        var lexer = SQLLexer(text, dialect: dialect)
+        func word(_ token: SQLToken) -> String {
+            let bytes = text[token.range]
+            return String(decoding: token.kind == .quotedName ? bytes.dropFirst().dropLast() : bytes, as: UTF8.self)
+                .lowercased()
+        }
+        guard let first = lexer.next(), word(first) == "set" else { return nil }
+        var names: Set<String> = []
+        var (depth, isTarget, isGlobal, isTemporary, isFirst) = (0, true, false, false, true)
+        while let token = lexer.next() {
+            defer { isFirst = false }
+            switch token.kind {
+            case .symbol(UInt8(ascii: "(")): depth += 1
+            case .symbol(UInt8(ascii: ")")): depth -= 1
+            case .symbol(UInt8(ascii: ",")) where depth == 0: isTarget = true
+            case .symbol(UInt8(ascii: ";")): return lexer.next() == nil ? names : nil
+            case .broken, .executableComment: return nil
+            case .word, .quotedName:
+                guard depth == 0 else { continue }
+                let name = word(token)
+                if isFirst, name == "statement" { isTemporary = true; continue }
+                if isTemporary, name == "for" { return names }
+                guard isTarget else { continue }
+                switch name {
+                case "global": isGlobal = true
+                case "session", "local": isGlobal = false
+                default:
+                    isTarget = false
+                    // NAMES, TRANSACTION and the like are not variable names, and the server reports their effects.
+                    if !isGlobal, !["names", "character", "charset", "transaction"].contains(name) {
+                        names.insert(name)
+                    }
+                }
+            case .systemVariable where isTarget && depth == 0:
+                isTarget = false
+                let parts = word(token).dropFirst(2).split(separator: ".").map { $0.filter { $0 != "`" } }
+                if parts.first != "global", let name = parts.last { names.insert(name) }
+            case .userVariable: if depth == 0 { isTarget = false }
+            case .string, .number, .systemVariable, .symbol: break
+            }
+        }
+        return isTemporary ? nil : names
     }
 }

@@ -29,9 +29,9 @@ public struct StatementClassifier {
             summary.consistency = another.consistency ?? summary.consistency
             summary.after = another.after ?? summary.after
             summary.softRange = summary.softRange ?? another.softRange
-            summary.hasOwnSettings = summary.hasOwnSettings || another.hasOwnSettings
+            summary.usesSetStatement = summary.usesSetStatement || another.usesSetStatement
             summary.syncsReads = summary.syncsReads == true || another.syncsReads == true ? true : nil
-            summary.mayMakeTables = summary.mayMakeTables || another.mayMakeTables
+            summary.mayCreateTemporaryTables = summary.mayCreateTemporaryTables || another.mayCreateTemporaryTables
             // In a multi-statement command, the effects of the individual statements cannot be tracked.
             if summary.verb != .select || another.verb != .select { summary.verb = .other }
         }
@@ -79,12 +79,12 @@ public struct StatementClassifier {
             return rest(StatementSummary(verb: .atomicWrite, route: .leader, effects: .writes))
         case .truncate, .pureFunction:
             return rest(StatementSummary(verb: .atomicWrite, route: .leader, effects: [.writes, .endsTransaction]))
-        case .create, .alter, .drop, .rename: return definition()
+        case .create, .alter, .drop, .rename: return ddlStatement()
         case .kill: return kill(after: first.token.range.upperBound)
         case .do: return expressions()
         case .call:
             var summary = StatementSummary(verb: .other, route: .leader, effects: [.opaque, .writes])
-            summary.mayMakeTables = true
+            summary.mayCreateTemporaryTables = true
             return rest(summary)
         // The server does not report the locks and temporary tables that an EXECUTE creates.
         case .execute:
@@ -116,7 +116,7 @@ public struct StatementClassifier {
         case .word:
             if keyword == .namedLock { summary.effects.insert(.serverState) }
             if keyword == .temporary || keyword == .call, summary.effects.contains(.opaque) {
-                summary.mayMakeTables = true
+                summary.mayCreateTemporaryTables = true
             }
         case .symbol(UInt8(ascii: "(")) where last?.keyword == .lastInsertID: summary.effects.insert(.lastInsertID)
         case .quotedName, .string, .number, .systemVariable, .symbol: break
@@ -169,7 +169,8 @@ public struct StatementClassifier {
         }
     }
 
-    /// A parenthesis after a name is a call of a function, and only those that are known to be pure may run on a replica.
+    /// A parenthesis after a name is a call of a function, and only those that are known to be pure may run on a
+    /// replica.
     func routeOfCall() -> StatementRoute {
         guard let last else { return .replica }
         switch last.kind {
@@ -230,7 +231,7 @@ public struct StatementClassifier {
         return summary
     }
 
-    private mutating func definition() -> StatementSummary {
+    private mutating func ddlStatement() -> StatementSummary {
         var summary = StatementSummary(verb: .atomicWrite, route: .leader, effects: .writes)
         while let (token, keyword) = advance() {
             if keyword == .temporary { summary.effects.insert(.temporaryTable) }

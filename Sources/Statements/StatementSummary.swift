@@ -26,11 +26,12 @@ public struct StatementEffects: OptionSet, Hashable, Sendable {
     @inlinable public static var opaque: StatementEffects { StatementEffects(rawValue: 1 << 3) }
     /// SET TRANSACTION: concerns the next transaction only, so the next statement must follow it.
     @inlinable public static var nextTransaction: StatementEffects { StatementEffects(rawValue: 1 << 4) }
-    /// The session's reads must stay with the leader from now on: state that the proxy can't copy (SET timestamp, SET ROLE).
+    /// The session's reads must stay with the leader from now on: state that the proxy can't copy (SET timestamp, SET
+    /// ROLE).
     @inlinable public static var leaderOnly: StatementEffects { StatementEffects(rawValue: 1 << 5) }
     /// Changes session state that cannot be read back, such as SET ROLE, so the session ends with its leader
     /// connection.
-    @inlinable public static var untold: StatementEffects { StatementEffects(rawValue: 1 << 11) }
+    @inlinable public static var unreplayable: StatementEffects { StatementEffects(rawValue: 1 << 11) }
     /// SET SESSION AUTHORIZATION, from MariaDB 12 on.
     @inlinable public static var changesAccount: StatementEffects { StatementEffects(rawValue: 1 << 13) }
     /// Changes a `session_track_…` variable.
@@ -72,11 +73,11 @@ public struct StatementSummary: Equatable, Sendable {
     public var effects: StatementEffects = []
     public var isSingle = true
     /// The command uses `SET STATEMENT … FOR …`, whose temporary values the server reports as if they were permanent.
-    public var hasOwnSettings = false
+    public var usesSetStatement = false
     /// Whether `SET STATEMENT wsrep_sync_wait = …` asks for a fresh read; nil without it.
     public var syncsReads: Bool?
     /// The command may create temporary tables unnoticed: a CALL, or a statement that was not classified.
-    public var mayMakeTables = false
+    public var mayCreateTemporaryTables = false
     /// The statement calls FOUND_ROWS(), whose value a failed statement does not change.
     public var asksFoundRows = false
     /// The value assigned to `@wolfscale_consistency`.
@@ -98,7 +99,7 @@ public struct StatementSummary: Equatable, Sendable {
     }
 
     /// Whether the statement certainly consumes a pending SET TRANSACTION, whichever tables it uses.
-    public var endsWaitForTransaction: Bool {
+    public var consumesSetTransaction: Bool {
         switch verb {
         case .atomicWrite, .begin, .beginReadOnly, .commit, .rollback: isSingle
         case .select, .unlockTables, .set, .show, .kill, .proxySetting, .other: false
@@ -109,7 +110,36 @@ public struct StatementSummary: Equatable, Sendable {
     /// quotes in multibyte characters.
     public static let unknown = {
         var summary = StatementSummary(verb: .other, route: .leader, effects: [.opaque, .writes], isSingle: false)
-        summary.mayMakeTables = true
+        summary.mayCreateTemporaryTables = true
         return summary
     }()
+}
+
+/// A statement's unquoted words, parameter count and classification.
+public struct SQLText {
+    public let summary: StatementSummary
+    /// The statement's words in upper case and in order, without quoted names and strings.
+    public private(set) var words: [String] = []
+    /// The number of `?` placeholders.
+    public private(set) var parameterCount = 0
+
+    public var firstWord: String? { words.first }
+
+    public init(_ sql: String, dialect: SQLDialect) {
+        var sql = sql
+        var words: [String] = []
+        var marks = 0
+        summary = sql.withUTF8 { utf8 in
+            let bytes = UnsafeRawBufferPointer(utf8)
+            var lexer = SQLLexer(bytes, dialect: dialect)
+            while let token = lexer.next() {
+                if token.kind == .symbol(UInt8(ascii: "?")) { marks += 1 }
+                guard token.kind == .word else { continue }
+                words.append(String(decoding: bytes[token.range], as: UTF8.self).uppercased())
+            }
+            return StatementClassifier.summarize(bytes, dialect: dialect)
+        }
+        self.words = words
+        parameterCount = marks
+    }
 }

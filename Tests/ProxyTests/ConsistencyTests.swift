@@ -36,7 +36,7 @@ import Testing
         var writes = ConfirmedWrites()
         func waits() -> Bool {
             var session = DrivenSession()
-            (session.machine.servers.leaderEpoch, session.machine.confirmed) = (nil, writes)
+            (session.machine.servers.leaderEpoch, session.machine.reads.confirmed) = (nil, writes)
             return session.send("SELECT v FROM kv") == .awaitLeader
         }
         writes.confirm(nil, epoch: 0)
@@ -61,7 +61,7 @@ import Testing
 
     @Test(arguments: [true, false]) func aFreshReadDoesNotTrustALeaderThatMayBeDeposed(hasReplica: Bool) {
         var session = DrivenSession(hasReplica: hasReplica)
-        session.machine.consistency = .fresh
+        session.machine.reads.consistency = .fresh
         session.machine.servers.isLeaderCertain = false
         #expect(session.send("SELECT v FROM kv") == .pause)
     }

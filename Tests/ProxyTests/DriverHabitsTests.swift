@@ -54,7 +54,7 @@ import Testing
     }
 
     @Test("Without autocommit, reads before the first write go to a replica if each has a snapshot of its own")
-    func readsAhead() throws {
+    func mayReadOnReplicaBeforeWrite() throws {
         var session = DrivenSession()
         #expect(try session.run("SET autocommit = 0", then: []) == .leader)
         #expect(try session.run("SELECT v FROM kv", then: .inTransaction) == .leader)

@@ -121,7 +121,7 @@ import Testing
             login.tls = SQLConfiguration.TLS(authorities: files.ca, verifiesServer: false)
             let secure = try await errno(login)
             // From 11.4 on, a server has a certificate by itself.
-            #expect(secure?.1.contains("give it the options ssl_cert") ?? true)
+            #expect(secure?.1.contains("set its options ssl_cert") ?? true)
             login.user = "sealed"
             let sealed = try #require(try await errno(login))
             #expect(sealed.0 == 1045 && sealed.1.contains("client certificate"), "\(sealed)")

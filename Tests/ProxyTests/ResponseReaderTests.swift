@@ -115,7 +115,7 @@ import Testing
 
     @Test("Definitions of columns are digested, those of parameters are not")
     func digests() {
-        func digest(_ payloads: [[UInt8]], _ shape: ResponseShape, step: Int) -> ColumnsDigest? {
+        func digest(_ payloads: [[UInt8]], _ shape: ResponseShape, step: Int) -> ColumnDefinitionsDigest? {
             var reader = ResponseReader(shape, capabilities: .cachedMetadata, digestsColumns: true)
             var rest = packets(payloads)
             var held = ByteBuffer()
@@ -134,7 +134,7 @@ import Testing
         }
         var other = column
         other[other.count - 6] = 8
-        let wanted = ColumnsDigest(packets: packets([column, other]))
+        let wanted = ColumnDefinitionsDigest(packets: packets([column, other]))
         for step in [1, 3, 64, 1 << 20] {
             let prepared = digest(
                 [[0, 9, 0, 0, 0, 2, 0, 1, 0, 0, 0, 0], other, eof, column, other, eof], .prepared, step: step)
@@ -198,11 +198,13 @@ import Testing
         let payload = Array(buffer: packet)
         let status = try #require(payload.withUnsafeBytes { StatusPacket($0) })
         #expect(status.affectedRows == 1 && status.lastInsertID == 2)
-        let plain = payload.withUnsafeBytes { ClientTracking(isEnabled: false).filtered($0, status) }
+        let plain = payload.withUnsafeBytes { ClientSessionTracking(isEnabled: false).filtered($0, status) }
         #expect(Array(buffer: plain) == [0, 1, 2, 2, 0, 0, 0, 2, 0x68, 0x69])
-        let some = payload.withUnsafeBytes { ClientTracking(isEnabled: true).filtered($0, status) }
+        let some = payload.withUnsafeBytes { ClientSessionTracking(isEnabled: true).filtered($0, status) }
         #expect(some.readableBytes == payload.count - 18)
-        let all = payload.withUnsafeBytes { ClientTracking(variables: nil, isEnabled: true).filtered($0, status) }
+        let all = payload.withUnsafeBytes {
+            ClientSessionTracking(variables: nil, isEnabled: true).filtered($0, status)
+        }
         #expect(Array(buffer: all) == payload)
     }
 }

@@ -25,7 +25,7 @@ import Testing
                 }
                 // There this one is the first, and so has the first one's number.
                 let third = try await client.prepare("SELECT 'third', @@server_id")
-                #expect(SessionMachine.ownStatementIDs.contains(third), "\(third)")
+                #expect(PreparedStatementTable.ownIDs.contains(third), "\(third)")
                 for _ in 0..<2 {
                     for (number, text) in [(first, "first"), (third, "third"), (second, "second")] {
                         #expect(try await client.execute(number).contains(text))

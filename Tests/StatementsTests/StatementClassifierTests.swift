@@ -10,7 +10,7 @@ import Testing
     }
 
     @Test func theSessionStateOfMariaDB12IsRecognised() {
-        #expect(summary("SET PATH 'lib'").effects.contains([.leaderOnly, .untold]))
+        #expect(summary("SET PATH 'lib'").effects.contains([.leaderOnly, .unreplayable]))
         #expect(summary("DO 1; set session authorization app").effects.contains(.changesAccount))
         #expect(!summary("SET @a = (SELECT authorization FROM t)").effects.contains(.changesAccount))
     }
@@ -104,7 +104,7 @@ import Testing
     func drivers(text: String, route: StatementRoute) {
         let found = summary(text)
         #expect(found.route == route && found.effects.subtracting(.userVariables).isEmpty, "\(found)")
-        #expect(found.hasOwnSettings == text.hasPrefix("SET STATEMENT"))
+        #expect(found.usesSetStatement == text.hasPrefix("SET STATEMENT"))
     }
 
     @Test("What a SET assigns")

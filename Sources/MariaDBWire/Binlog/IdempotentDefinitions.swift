@@ -1,8 +1,9 @@
 import NIOCore
 
-/// Lets followers run definitions that only the leader's state allowed.
+/// Rewrites DDL statements that succeeded on the leader but would fail on followers.
 ///
-/// The leader's server changes some things without a trace in its binary log, and logs others in a way that followers cannot run:
+/// The leader's server changes some things without a trace in its binary log, and logs others in a way that followers
+/// cannot run:
 ///
 /// | at the leader | followers would stop with |
 /// |---|---|
@@ -10,12 +11,13 @@ import NIOCore
 /// | `CREATE USER` after a failed `CREATE OR REPLACE USER`, which dropped the account | 1396 |
 /// | `CREATE PROCEDURE` after a failed `DROP DATABASE`, which dropped the routines | 1304 |
 /// | `SET PASSWORD FOR 'o'brien'@'%'`, with a name that is not escaped | 1064 |
-/// | `DATA DIRECTORY = '/data2'`, a folder that exists on the leader's host | 1 |
+/// | `DATA DIRECTORY = '/data2'`, a directory that exists on the leader's host | 1 |
 /// | `ALGORITHM=INPLACE`, possible at the leader only | 1845 |
 /// | `CREATE PROCEDURE … END shop.` in ORACLE mode, where the client wrote `END shop.p` | 1064 |
 ///
-/// So followers get `IF EXISTS`, `OR REPLACE`, escaped names, no folders, `ALGORITHM=DEFAULT` and a plain `END`. The result is what the
-/// leader has. MariaDB does the same for `CREATE TABLE` and `DROP TABLE` (`slave_ddl_exec_mode = IDEMPOTENT`).
+/// So followers get `IF EXISTS`, `OR REPLACE`, escaped names, no directories, `ALGORITHM=DEFAULT` and a plain `END`.
+/// The result is what the leader has. MariaDB does the same for `CREATE TABLE` and `DROP TABLE` (`slave_ddl_exec_mode =
+/// IDEMPOTENT`).
 public enum IdempotentDefinitions {
     /// - Returns: The transaction with its DDL statement rewritten for followers; nil if it needs no change, as is
     ///   usual.
@@ -32,16 +34,16 @@ public enum IdempotentDefinitions {
     }
 
     private static func adaptedText(of query: QueryEvent) -> [UInt8]? {
-        let text = withoutHalfName(query.textBytes)
+        let text = withoutTruncatedEndLabel(query.textBytes)
         if let (addition, index) = addition(to: text, query.sqlMode) {
             return Array(text[..<index]) + Array(addition.utf8) + Array(text[index...])
         }
-        return AccountStatement.quoted(text) ?? TableStatement.adapted(text, query.sqlMode)
+        return AccountStatementRewriter.quoted(text) ?? TableDDLRewriter.adapted(text, query.sqlMode)
             ?? (text.count < query.textBytes.count ? Array(text) : nil)
     }
 
     /// Repairs a routine that ends in `END shop.p`, which the server logs as `END shop.`, by cutting it to `END`.
-    private static func withoutHalfName(_ text: ByteBufferView) -> ByteBufferView {
+    private static func withoutTruncatedEndLabel(_ text: ByteBufferView) -> ByteBufferView {
         guard text.last == UInt8(ascii: "."),
             let space = text.lastIndex(where: { $0 == 0x20 || 0x09...0x0D ~= $0 }),
             text[..<space].suffix(3).elementsEqual("end".utf8, by: { $0 | 0x20 == $1 })
@@ -57,7 +59,7 @@ public enum IdempotentDefinitions {
 
     /// The `OR REPLACE` or `IF EXISTS` that the statement lacks, and the index at which to insert it.
     private static func addition(to text: ByteBufferView, _ sqlMode: UInt64) -> (String, ByteBufferView.Index)? {
-        var words = SQLWords(text, sqlMode: sqlMode)
+        var words = SQLWordReader(text, sqlMode: sqlMode)
         let verb = words.next()
         let behindVerb = words.index
         switch verb {
@@ -85,7 +87,7 @@ public enum IdempotentDefinitions {
 }
 
 /// Repairs the account statements that the server generates without escaping names (sql/sql_acl.cc).
-private enum AccountStatement {
+private enum AccountStatementRewriter {
     /// The fixed text around the quoted names, for each generated account statement.
     private static let forms = [
         ["SET PASSWORD FOR '", "'@'", "'='", "'"], ["SET DEFAULT ROLE '", "' FOR '", "'@'", "'"],
@@ -114,7 +116,7 @@ private enum AccountStatement {
 }
 
 /// Removes leader-specific options from CREATE TABLE, ALTER TABLE and CREATE INDEX.
-private enum TableStatement {
+private enum TableDDLRewriter {
     /// Keywords that may precede TABLE or INDEX.
     private static let attributes: Set<String> = ["fulltext", "ignore", "online", "or", "replace", "spatial", "unique"]
     /// The ALGORITHM and LOCK values that make a statement fail if the server cannot honour them.
@@ -129,7 +131,7 @@ private enum TableStatement {
     /// - Returns: The statement without `DATA DIRECTORY` and `INDEX DIRECTORY`, and with DEFAULT for a strict ALGORITHM
     ///   or LOCK; nil if it has none of these.
     static func adapted(_ text: ByteBufferView, _ sqlMode: UInt64) -> [UInt8]? {
-        var words = SQLWords(text, sqlMode: sqlMode)
+        var words = SQLWordReader(text, sqlMode: sqlMode)
         guard let verb = words.next(), verb == "create" || verb == "alter" else { return nil }
         var object = words.next()
         while let word = object, attributes.contains(word) { object = words.next() }

@@ -93,7 +93,7 @@ extension LoggedChange {
 
     /// False for a GRANT or REVOKE of a role or of PROXY. Only their administrators may grant those, so the agent
     /// cannot repeat the statement.
-    private static func isAboutPrivileges(_ words: inout SQLWords) -> Bool {
+    private static func isAboutPrivileges(_ words: inout SQLWordReader) -> Bool {
         var word = words.next(skippingOthers: true)
         if word == "proxy" { return false }
         while let current = word, current != "to", current != "from" {
@@ -108,7 +108,7 @@ extension LoggedChange {
     ]
 
     /// Reads a DDL statement's object type, skipping `OR REPLACE`, ``DEFINER=`a`@`b` `` and the like.
-    private static func object(_ words: inout SQLWords) -> String? {
+    private static func object(_ words: inout SQLWordReader) -> String? {
         while let word = words.next(skippingOthers: true) {
             if objects.contains(word) { return word }
         }
@@ -116,7 +116,7 @@ extension LoggedChange {
     }
 
     /// Reads the names after a DDL statement's object type. There may be several: `a TO b, shop.c TO d`.
-    private static func names(_ words: inout SQLWords, in schema: String) -> [TableName] {
+    private static func names(_ words: inout SQLWordReader, in schema: String) -> [TableName] {
         for word in ["body", "if", "not", "exists"] { words.skip(word) }
         var names: [TableName] = []
         while let name = words.tableName(in: schema) {

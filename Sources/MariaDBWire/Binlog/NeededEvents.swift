@@ -26,7 +26,7 @@ public enum NeededEvents {
     /// - Parameter tables: Further tables whose rows the follower must not apply.
     public static func of(_ events: ByteBuffer, without tables: Set<TableName> = []) -> ByteBuffer? {
         var privateIDs: Set<UInt64> = []
-        var tableIDs = TableIDs()
+        var tableIDs = TableIDTracker()
         var kept = ByteBuffer()
         var (changes, statements) = (0, 0)
         var isRolledBack = false

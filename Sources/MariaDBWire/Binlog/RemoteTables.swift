@@ -32,7 +32,7 @@ public struct RemoteTables: Sendable {
     }
 
     /// Reads the rest of CREATE TABLE or ALTER TABLE.
-    private mutating func define(_ table: TableName, _ words: inout SQLWords, schema: String) {
+    private mutating func define(_ table: TableName, _ words: inout SQLWordReader, schema: String) {
         var table = table
         var keepsExisting = false
         while let word = words.next(skippingOthers: true) {

@@ -1,7 +1,19 @@
 import ClusterCore
 import Cryptography
 
-/// `mysql_native_password`: the reply is SHA1(password) XOR SHA1(salt + SHA1(SHA1(password))), empty for an empty password.
+/// A MariaDB account. An empty password also serves for accounts that log in with `unix_socket`.
+public struct Credentials: Sendable, Hashable {
+    public var user: String
+    public var password: String
+
+    public init(user: String, password: String = "") {
+        self.user = user
+        self.password = password
+    }
+}
+
+/// `mysql_native_password`: the reply is SHA1(password) XOR SHA1(salt + SHA1(SHA1(password))), empty for an empty
+/// password.
 package enum NativePassword {
     package static let plugin = "mysql_native_password"
 

@@ -33,7 +33,7 @@ public final class BinlogReplicaSession: @unchecked Sendable {  // all state is 
     public private(set) var sentBytes: UInt64 = 0
 
     init(
-        _ request: ReplicaCommands.Request, connectionID: UInt32, channel: any Channel,
+        _ request: ReplicaCommandResponder.Request, connectionID: UInt32, channel: any Channel,
         configuration: BinlogServer.Configuration
     ) {
         position = request.position ?? GTIDPosition()

@@ -10,7 +10,7 @@ final class ReplicaConnection: ChannelInboundHandler {
 
     private enum State {
         case login(ServerLogin)
-        case commands(ReplicaCommands)
+        case commands(ReplicaCommandResponder)
         case streaming(BinlogReplicaSession)
         case closed
     }
@@ -107,7 +107,7 @@ final class ReplicaConnection: ChannelInboundHandler {
         case .send(let payload): send([payload], after: sequence)
         case .encrypt: beginTLS()
         case .accepted:
-            state = .commands(ReplicaCommands(serverID: server.configuration.serverID))
+            state = .commands(ReplicaCommandResponder(serverID: server.configuration.serverID))
             send([ServerReply.ok], after: sequence)
         case .refused(let error):
             let isExpected = NIODeadline.now() < server.expectsOldLoginUntil
@@ -131,7 +131,7 @@ final class ReplicaConnection: ChannelInboundHandler {
         if rest.readableBytes > 0 { pipeline.fireChannelRead(rest) }
     }
 
-    private func answer(_ reply: ReplicaCommands.Reply, after sequence: UInt8) {
+    private func answer(_ reply: ReplicaCommandResponder.Reply, after sequence: UInt8) {
         switch reply {
         case .ok: send([ServerReply.ok], after: sequence)
         case .rows(let set): send(set.payloads, after: sequence)
@@ -159,5 +159,70 @@ final class ReplicaConnection: ChannelInboundHandler {
         var sequence = sequence &+ 1
         for payload in payloads { sequence = packets.writePacket(payload, sequence: sequence) }
         channel.writeAndFlush(packets, promise: nil)
+    }
+}
+
+/// The server side of a `mysql_native_password` login, without I/O. A client that chose another plugin is asked to
+/// switch.
+struct ServerLogin {
+    enum Step: Equatable {
+        /// Send this payload, the client answers.
+        case send(ByteBuffer)
+        /// Begin TLS. The client logs in inside it.
+        case encrypt
+        case accepted
+        case refused(ServerError)
+    }
+    private enum State {
+        case awaitingTLS
+        case greeted
+        case switched(user: String)
+    }
+
+    let credentials: Credentials
+    let greeting: HandshakeV10
+    private var state: State
+
+    init(_ credentials: Credentials, serverVersion: String, connectionID: UInt32, requiresTLS: Bool = false) {
+        self.credentials = credentials
+        state = requiresTLS ? .awaitingTLS : .greeted
+        let capabilities: Capabilities = [
+            .longPassword, .connectWithDatabase, .protocol41, .transactions, .secureConnection,
+            .pluginAuthentication, .connectAttributes, .lengthEncodedAuthentication,
+        ]
+        greeting = HandshakeV10(
+            // MariaDB clients of all releases strip the "5.5.5-" prefix and read the rest as the version.
+            serverVersion: "5.5.5-" + serverVersion, connectionID: connectionID, salt: NativePassword.makeSalt(),
+            capabilities: requiresTLS ? capabilities.union(.tls) : capabilities, plugin: NativePassword.plugin)
+    }
+
+    mutating func receive(_ payload: ByteBuffer) throws(WireError) -> Step {
+        switch state {
+        case .awaitingTLS:
+            guard HandshakeResponse.isTLSRequest(payload) else {
+                return .refused(
+                    ServerError(code: 3159, sqlState: "HY000", message: "The relay requires TLS (relay.tls)"))
+            }
+            state = .greeted
+            return .encrypt
+        case .greeted:
+            let response = try HandshakeResponse(payload)
+            guard response.plugin == nil || response.plugin == NativePassword.plugin else {
+                state = .switched(user: response.user)
+                return .send(AuthenticationSwitch(plugin: NativePassword.plugin, data: greeting.salt).payload)
+            }
+            return verify(user: response.user, reply: response.authentication)
+        case .switched(let user): return verify(user: user, reply: Array(buffer: payload))
+        }
+    }
+
+    private func verify(user: String, reply: [UInt8]) -> Step {
+        let isPassword = NativePassword.verify(reply: reply, password: credentials.password, salt: greeting.salt)
+        guard isPassword, user == credentials.user else {
+            return .refused(
+                ServerError(
+                    code: 1045, sqlState: "28000", message: "Access denied for user '\(user.prefix(80))' to the relay"))
+        }
+        return .accepted
     }
 }

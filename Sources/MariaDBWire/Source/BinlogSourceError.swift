@@ -68,15 +68,16 @@ public struct BinlogSourceError: Error, Sendable, Equatable, CustomStringConvert
         case .privilegeMissing: "GRANT REPLICATION SLAVE, REPLICATION MASTER ADMIN ON *.* to the account"
         case .binlogOff: "Start the server with log_bin and log_slave_updates"
         case .checksumsOff: "SET GLOBAL binlog_checksum=CRC32, and start after the files written before that"
-        case .semiSyncRefused: "Use a MariaDB server that knows semi-sync replication (10.3 or later)"
+        case .semiSyncRefused: "Use a MariaDB server that supports semi-sync replication (10.3 or later)"
         case .positionPurged: "Keep the server's binary logs for longer (binlog_expire_logs_seconds)"
         case .positionUnknown: "The server lacks transactions of the log: refill or provision it before it leads"
-        case .positionDiverged: "The server has transactions that the log has not: export them and provision it anew"
+        case .positionDiverged: "The server has transactions missing from the log: export them and provision it again"
         case .eventTooLarge:
             "A statement has changed a row of more than 1 GB, which cannot be replicated: store smaller values"
         case .replaced: "Give each replica its own server id and run one agent for each server"
-        case .corruptEvent: "Connect again; if it stays, run mariadb-binlog --verify-binlog-checksum on the file"
-        case .protocolViolation: "Connect again; if it stays, report it with the server's version"
+        case .corruptEvent:
+            "Connect again; if the error persists, run mariadb-binlog --verify-binlog-checksum on the file"
+        case .protocolViolation: "Connect again; if the error persists, report it with the server's version"
         case .serverError: "See the server's error log"
         case .disconnected: "Connect again at the committed position"
         }
@@ -98,7 +99,7 @@ extension BinlogSourceError {
         switch error.code {
         case 1045, 1142, 1227: .init(.privilegeMissing, "the account may not replicate", server: error)
         case 1236: .init(fatalReadCode(error.message), "the server cannot send its binlog", server: error)
-        case 1595, 4052: .init(.replaced, "another replica took this one's place", server: error)
+        case 1595, 4052: .init(.replaced, "another replica connected with the same server id", server: error)
         case 1053, 1927: .init(.disconnected, "the server ended the stream", server: error)
         default: .init(.serverError, "the server ended the stream", server: error)
         }

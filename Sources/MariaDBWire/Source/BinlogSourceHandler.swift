@@ -76,7 +76,7 @@ extension BinlogSource {
                 send(response, sequence: sequence &+ 1)
             case .loggedIn(let id):
                 connectionID = id
-                let replication = DumpHandshake(configuration)
+                let replication = BinlogDumpHandshake(configuration)
                 handshake = .replication(replication)
                 send(replication.begin(), sequence: 0)
             }

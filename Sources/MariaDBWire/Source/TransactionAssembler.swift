@@ -1,16 +1,41 @@
 import ClusterCore
 import NIOCore
 
-/// Assembles the event bytes from ``DumpStream`` into transactions. The transactions of one read burst are slices of a
-/// shared buffer, created when the burst ends.
+/// A transaction as the server wrote it to its binlog, or a piece of one.
+public struct CapturedTransaction: Sendable, Equatable {
+    public typealias Part = CapturedPart
+
+    public let gtid: GTID
+    public let part: Part
+    /// The binlog file's name, without its folder.
+    public let file: String
+    /// The end offset in `file` of the last event that this fragment completes. Unlike `log_pos`, it is not truncated
+    /// to 32 bits.
+    public let endOffset: UInt64
+    /// The server holds this commit until ``BinlogSource/acknowledge(file:offset:)``. Only on `whole`, `last` and
+    /// `incident`.
+    public let ackWanted: Bool
+    /// The events as the server sent them, headers and checksums included, verified. Pieces may be cut inside an event;
+    /// all pieces together are the exact bytes. The first event is the GTID event; events that are not the
+    /// transaction's (ROTATE, FORMAT_DESCRIPTION, GTID_LIST, checkpoints, heartbeats) are not among them.
+    public let events: ByteBuffer
+    /// When the read that completed this part happened.
+    public let receivedAt: NIODeadline
+
+    /// Whether this is a DDL statement, or the first part of one.
+    public var isDDL: Bool { (part == .whole || part == .first) && GTIDEvent(events)?.flags.contains(.ddl) == true }
+}
+
+/// Assembles the event bytes from ``BinlogDumpDecoder`` into transactions. The transactions of one read burst are
+/// slices of a shared buffer, created when the burst ends.
 final class TransactionAssembler {
-    private struct Group {
+    private struct OpenTransaction {
         let gtid: GTID
         let isStandalone: Bool
         /// How many fragments of the transaction were already emitted.
         var pieces = 0
     }
-    private struct Cut {
+    private struct Fragment {
         let gtid: GTID
         let part: CapturedTransaction.Part
         let file: String
@@ -26,10 +51,10 @@ final class TransactionAssembler {
     private(set) var file = ""
     private(set) var offset: UInt64 = 0
 
-    private var group: Group?
+    private var group: OpenTransaction?
     /// The GTID of the last completed transaction.
     private var lastGTID: GTID?
-    private var cuts: [Cut] = []
+    private var fragments: [Fragment] = []
     private var bytes: ByteBuffer
     /// The offset in `bytes` at which the unfinished fragment starts.
     private var start: Int
@@ -46,7 +71,7 @@ final class TransactionAssembler {
     }
 
     var isInsideTransaction: Bool { group != nil }
-    var uncutBytes: Int { bytes.writerIndex - start }
+    var fragmentBytes: Int { bytes.writerIndex - start }
 
     // MARK: Events of transactions
 
@@ -55,12 +80,12 @@ final class TransactionAssembler {
         if let group {
             throw WireError.unexpected("GTID \(event.gtid) before the end of \(group.gtid)")
         }
-        group = Group(gtid: event.gtid, isStandalone: event.flags.contains(.standalone))
+        group = OpenTransaction(gtid: event.gtid, isStandalone: event.flags.contains(.standalone))
     }
 
     /// Starts an event of the open transaction. Ends the current fragment first if the event would not fit.
     func beginEvent(length: Int) {
-        if uncutBytes > 0, uncutBytes + length > fragmentBytesMax { cutPiece() }
+        if fragmentBytes > 0, fragmentBytes + length > fragmentBytesMax { endFragment() }
         eventStart = bytes.writerIndex
     }
 
@@ -68,8 +93,8 @@ final class TransactionAssembler {
     func append(_ part: UnsafeRawBufferPointer) {
         var rest = part[...]
         while !rest.isEmpty {
-            if uncutBytes >= fragmentBytesMax { cutPiece() }
-            let count = min(rest.count, fragmentBytesMax - uncutBytes)
+            if fragmentBytes >= fragmentBytesMax { endFragment() }
+            let count = min(rest.count, fragmentBytesMax - fragmentBytes)
             bytes.writeBytes(UnsafeRawBufferPointer(rebasing: rest.prefix(count)))
             rest = rest.dropFirst(count)
         }
@@ -93,10 +118,10 @@ final class TransactionAssembler {
     /// and ignored.
     func noteIncident(ackWanted: Bool) {
         guard group == nil, let lastGTID else { return }
-        cut(.incident, of: Group(gtid: lastGTID, isStandalone: false), ackWanted: ackWanted)
+        cut(.incident, of: OpenTransaction(gtid: lastGTID, isStandalone: false), ackWanted: ackWanted)
     }
 
-    private func ends(_ group: Group, _ header: BinlogEventHeader) -> Bool {
+    private func ends(_ group: OpenTransaction, _ header: BinlogEventHeader) -> Bool {
         if group.isStandalone { return header.type.endsStandaloneGroup }
         switch header.type {
         case .xid, .xaPrepare: return true
@@ -106,16 +131,16 @@ final class TransactionAssembler {
         }
     }
 
-    private func cutPiece() {
+    private func endFragment() {
         guard var group else { return }
         cut(group.pieces == 0 ? .first : .middle, of: group, ackWanted: false)
         group.pieces += 1
         self.group = group
     }
 
-    private func cut(_ part: CapturedTransaction.Part, of group: Group, ackWanted: Bool) {
-        cuts.append(
-            Cut(
+    private func cut(_ part: CapturedTransaction.Part, of group: OpenTransaction, ackWanted: Bool) {
+        fragments.append(
+            Fragment(
                 gtid: group.gtid, part: part, file: file, endOffset: offset, ackWanted: ackWanted,
                 range: start..<bytes.writerIndex))
         start = bytes.writerIndex
@@ -151,16 +176,16 @@ final class TransactionAssembler {
     /// Returns the transactions and fragments completed since the last call. They keep the buffer; unfinished bytes
     /// move to a new one.
     func take(now: NIODeadline) -> [CapturedTransaction] {
-        guard !cuts.isEmpty else { return [] }
+        guard !fragments.isEmpty else { return [] }
         let shared = bytes
-        let captured = cuts.map { cut in
+        let captured = fragments.map { cut in
             CapturedTransaction(
                 gtid: cut.gtid, part: cut.part, file: cut.file, endOffset: cut.endOffset, ackWanted: cut.ackWanted,
                 events: shared.getSlice(at: cut.range.lowerBound, length: cut.range.count) ?? ByteBuffer(),
                 receivedAt: now)
         }
-        cuts.removeAll(keepingCapacity: true)
-        let rest = uncutBytes
+        fragments.removeAll(keepingCapacity: true)
+        let rest = fragmentBytes
         // Size the new buffer like the last burst, so that retaining one small transaction does not pin a large buffer.
         let capacity = min(max(start, Self.burstBytes.lowerBound), Self.burstBytes.upperBound)
         bytes = allocator.buffer(capacity: max(capacity, rest))

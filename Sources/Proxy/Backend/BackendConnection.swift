@@ -1,16 +1,15 @@
 import Channels
-import Logging
 import MariaDBWire
 import NIOCore
 import TLS
 
 /// Receives the events of a ``BackendConnection``, on the event loop that both share.
-protocol BackendOwner: AnyObject {
+protocol BackendConnectionDelegate: AnyObject {
     /// Whether the proxy may log in for the client when the database sees `address` as the source host.
     func mayLogIn(from address: String) -> Bool
     /// A PROXY header with the client's address, for when the proxy's own address would match a different account. Nil
     /// if the database at `address` accepts no PROXY headers.
-    func header(for address: BackendAddress) -> ProxyHeader?
+    func header(for address: BackendAddress) -> ProxyProtocolHeader?
     /// The database sent an authentication challenge that only the client can answer.
     func backend(_ backend: BackendConnection, asks payload: ByteBuffer)
     /// The login succeeded. The connection has the session's default schema, but none of its other state.
@@ -18,24 +17,24 @@ protocol BackendOwner: AnyObject {
     /// Delivers response bytes for a client's command. Unconsumed bytes are delivered again when more arrive.
     func backend(_ backend: BackendConnection, received bytes: inout ByteBuffer)
     /// The current burst of reads from the database has ended.
-    func backendPaused(_ backend: BackendConnection)
+    func backendReadComplete(_ backend: BackendConnection)
     func backendWritabilityChanged(_ backend: BackendConnection)
     /// The database connection has closed. No callback follows.
-    func backend(_ backend: BackendConnection, ended reason: BackendEnd)
+    func backend(_ backend: BackendConnection, ended reason: BackendCloseReason)
 }
 
 /// Why a connection to a database closed.
-enum BackendEnd: Equatable {
+enum BackendCloseReason: Equatable {
     case cannotConnect(String)
     /// The server sent an ERR packet, during the login or unsolicited (KILL, shutdown).
-    case said(ServerError, atLogin: Bool)
+    case serverError(ServerError, atLogin: Bool)
     case lost(String)
     /// The session itself closed the connection.
     case closed
 
     /// The error with which the server rejected the login; nil if the connection closed for another reason.
     var refusal: ServerError? {
-        guard case .said(let error, atLogin: true) = self, !error.isGoodbye else { return nil }
+        guard case .serverError(let error, atLogin: true) = self, !error.announcesDisconnect else { return nil }
         return error
     }
 }
@@ -43,12 +42,12 @@ enum BackendEnd: Equatable {
 extension ServerError {
     /// Whether the error announces a disconnect: the server is shutting down, or kills its connections after a leader
     /// change.
-    var isGoodbye: Bool { code == 1053 || code == 1927 }
+    var announcesDisconnect: Bool { code == 1053 || code == 1927 }
 }
 
 /// One connection to a database for one client. It logs in, runs the proxy's internal statements, and forwards the
 /// client's commands and their responses unparsed. Confined to its event loop.
-final class BackendConnection: ChannelInboundHandler, FlushOwner, @unchecked Sendable {  // confined to the loop
+final class BackendConnection: ChannelInboundHandler, DeferredFlushable, @unchecked Sendable {  // confined to the loop
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
 
@@ -61,10 +60,10 @@ final class BackendConnection: ChannelInboundHandler, FlushOwner, @unchecked Sen
     let epoch: UInt64
     private(set) var isReady = false
     private(set) var isEnded = false
-    private weak var owner: (any BackendOwner)?
+    private weak var delegate: (any BackendConnectionDelegate)?
     private var login: BackendLogin
     /// The PROXY header that is sent first, so that the database sees the client's address; nil to send none.
-    private var header: ProxyHeader?
+    private var header: ProxyProtocolHeader?
     /// Nil for an unencrypted connection.
     let tls: DatabaseTLS?
     private var isNegotiatingTLS = false
@@ -75,21 +74,22 @@ final class BackendConnection: ChannelInboundHandler, FlushOwner, @unchecked Sen
     private var context: ChannelHandlerContext?
     /// Received bytes that cannot be parsed until more arrive.
     private var pending: ByteBuffer?
-    private var running: Internal?
+    private var running: InternalQuery?
     private var replySequence: UInt8 = 0
-    var owesFlush = false
+    var hasPendingFlush = false
 
-    private struct Internal {
+    private struct InternalQuery {
         var shape: ResponseShape
         var reader: ResponseReader
         var bytes = ByteBuffer()
-        var then: (InternalAnswer) -> Void
+        var then: (InternalQueryResult) -> Void
         var ifLost: (() -> Void)?
     }
 
     init(
-        address: BackendAddress, isReplica: Bool, epoch: UInt64, login: BackendLogin, header: ProxyHeader? = nil,
-        tls: DatabaseTLS? = nil, owner: any BackendOwner
+        address: BackendAddress, isReplica: Bool, epoch: UInt64, login: BackendLogin,
+        header: ProxyProtocolHeader? = nil,
+        tls: DatabaseTLS? = nil, delegate: any BackendConnectionDelegate
     ) {
         self.header = header
         self.tls = tls
@@ -97,7 +97,7 @@ final class BackendConnection: ChannelInboundHandler, FlushOwner, @unchecked Sen
         self.isReplica = isReplica
         self.epoch = epoch
         self.login = login
-        self.owner = owner
+        self.delegate = delegate
     }
 
     var capabilities: Capabilities { login.capabilities }
@@ -117,8 +117,8 @@ final class BackendConnection: ChannelInboundHandler, FlushOwner, @unchecked Sen
     }
 
     /// Directs all further events of this connection to a new delegate.
-    func hand(to owner: any BackendOwner) {
-        self.owner = owner
+    func setDelegate(_ delegate: any BackendConnectionDelegate) {
+        self.delegate = delegate
         setReading(true)
     }
 
@@ -128,10 +128,10 @@ final class BackendConnection: ChannelInboundHandler, FlushOwner, @unchecked Sen
     var visibleAddress: String? { seenAddress ?? context?.channel.localAddress?.ipAddress }
 
     /// Logs another client in with COM_CHANGE_USER. The new delegate gets the same callbacks as for a first login.
-    func begin(_ login: BackendLogin, owner: any BackendOwner) {
+    func begin(_ login: BackendLogin, delegate: any BackendConnectionDelegate) {
         let earlier = self.login
         self.login = login
-        self.owner = owner
+        self.delegate = delegate
         isReady = false
         decoder = PacketDecoder(payloadBytesMax: 1 << 20)
         send(payload: self.login.changeUser(earlier))
@@ -166,11 +166,11 @@ final class BackendConnection: ChannelInboundHandler, FlushOwner, @unchecked Sen
     ///
     /// - Parameter ifLost: Called instead of `then` if the connection ends first.
     func run(
-        _ payload: ByteBuffer, shape: ResponseShape, then: @escaping (InternalAnswer) -> Void,
+        _ payload: ByteBuffer, shape: ResponseShape, then: @escaping (InternalQueryResult) -> Void,
         ifLost: (() -> Void)? = nil
     ) {
-        precondition(running == nil, "two statements of the proxy at once")
-        running = Internal(
+        precondition(running == nil, "two internal statements are in flight")
+        running = InternalQuery(
             shape: shape, reader: ResponseReader(shape, capabilities: capabilities), then: then, ifLost: ifLost)
         send(payload: payload)
     }
@@ -180,7 +180,7 @@ final class BackendConnection: ChannelInboundHandler, FlushOwner, @unchecked Sen
     var isStreaming = false {
         didSet {
             guard isStreaming != oldValue, let context else { return }
-            LineTuning.allowSilence(isStreaming, on: context.channel)
+            TCPKeepalive.suspendUserTimeout(isStreaming, on: context.channel)
         }
     }
 
@@ -206,16 +206,16 @@ final class BackendConnection: ChannelInboundHandler, FlushOwner, @unchecked Sen
 
     func cannotConnect(_ error: any Error) { end(.cannotConnect("\(error)")) }
 
-    private func end(_ reason: BackendEnd) {
+    private func end(_ reason: BackendCloseReason) {
         guard !isEnded else { return }
         isEnded = true
         isReady = false
         let interrupted = running.take()
         interrupted?.ifLost?()
-        let owner = owner
-        self.owner = nil
+        let delegate = delegate
+        self.delegate = nil
         context?.close(promise: nil)
-        if reason != .closed { owner?.backend(self, ended: reason) }
+        if reason != .closed { delegate?.backend(self, ended: reason) }
     }
 
     // MARK: The channel
@@ -229,8 +229,8 @@ final class BackendConnection: ChannelInboundHandler, FlushOwner, @unchecked Sen
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
         if event is TLSHandler.Established { isNegotiatingTLS = false }
-        guard let told = event as? DatabaseSees else { return context.fireUserInboundEventTriggered(event) }
-        seenAddress = told.address
+        guard let source = event as? DatabaseSees else { return context.fireUserInboundEventTriggered(event) }
+        seenAddress = source.address
     }
 
     private func begin() {
@@ -258,37 +258,37 @@ final class BackendConnection: ChannelInboundHandler, FlushOwner, @unchecked Sen
             } else if running != nil {
                 receiveInternal(&bytes)
             } else {
-                owner?.backend(self, received: &bytes)
+                delegate?.backend(self, received: &bytes)
             }
             if bytes.readableBytes == before { break }
         }
         if bytes.readableBytes > 0, !isEnded { pending = bytes }
     }
 
-    func channelReadComplete(context: ChannelHandlerContext) { owner?.backendPaused(self) }
-    func channelWritabilityChanged(context: ChannelHandlerContext) { owner?.backendWritabilityChanged(self) }
+    func channelReadComplete(context: ChannelHandlerContext) { delegate?.backendReadComplete(self) }
+    func channelWritabilityChanged(context: ChannelHandlerContext) { delegate?.backendWritabilityChanged(self) }
     func channelInactive(context: ChannelHandlerContext) { end(.lost("the server closed the connection")) }
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        end(isNegotiatingTLS ? .said(.withoutTLS("\(error)"), atLogin: true) : .lost("\(error)"))
+        end(isNegotiatingTLS ? .serverError(.withoutTLS("\(error)"), atLogin: true) : .lost("\(error)"))
     }
 
     /// Fails the login with "Access denied", because the proxy's address matches a different account than the client's.
     private func refuseAddress(_ address: String) {
         end(
-            .said(
+            .serverError(
                 ServerError(
                     code: 1045, sqlState: "28000",
-                    message: "Access denied: the database would see the proxy's address \(address), to which another "
-                        + "account belongs than to the client's; allow the account from both, and no other"),
+                    message: "Access denied: the database would see the proxy's address \(address), which matches "
+                        + "another account than the client's address; let the same account match both"),
                 atLogin: true))
     }
 
     private func receiveLogin(_ bytes: inout ByteBuffer) {
         if header == nil, let address = visibleAddress, login.greeting == nil,
-            owner?.mayLogIn(from: address) == false
+            delegate?.mayLogIn(from: address) == false
         {
             // MariaDB still accepts a PROXY header between its greeting and the handshake response.
-            header = owner?.header(for: self.address)
+            header = delegate?.header(for: self.address)
             guard header != nil else { return refuseAddress(address) }
             begin()
         }
@@ -301,11 +301,11 @@ final class BackendConnection: ChannelInboundHandler, FlushOwner, @unchecked Sen
                     return encrypt(request, response, sequence, rest: bytes)
                 case .ask(let payload, let sequence):
                     replySequence = sequence
-                    owner?.backend(self, asks: payload)
+                    delegate?.backend(self, asks: payload)
                 case .loggedIn:
                     isReady = true
-                    owner?.backendLoggedIn(self)
-                case .refused(let error): return end(.said(error, atLogin: true))
+                    delegate?.backendLoggedIn(self)
+                case .refused(let error): return end(.serverError(error, atLogin: true))
                 case .broken(let reason): return end(.cannotConnect(reason))
                 }
             }
@@ -317,31 +317,35 @@ final class BackendConnection: ChannelInboundHandler, FlushOwner, @unchecked Sen
         guard let tls, let context, rest.readableBytes == 0 else { return end(.lost("bytes before TLS")) }
         send(payload: request, sequence: sequence)
         isNegotiatingTLS = true
-        do { try tls.encrypt(context, to: address) } catch { return end(.said(.withoutTLS("\(error)"), atLogin: true)) }
+        do { try tls.encrypt(context, to: address) } catch {
+            return end(.serverError(.withoutTLS("\(error)"), atLogin: true))
+        }
         send(payload: response, sequence: sequence &+ 1)
     }
 
     private func receiveInternal(_ bytes: inout ByteBuffer) {
-        guard var now = running.take() else { return }
+        guard var query = running.take() else { return }
         var broken: String?
         let taken = bytes.withUnsafeReadableBytes { view in
             var position = 0
             while true {
-                let (end, event) = now.reader.scan(view, from: position)
+                let (end, event) = query.reader.scan(view, from: position)
                 position = end
                 guard let event else { break }
                 if case .broken(let reason) = event { broken = reason }
-                if case .wantsFile = event { broken = "a request for a file" }
-                if broken != nil || now.reader.isEnded { break }
+                if case .wantsFile = event { broken = "a LOAD DATA LOCAL request" }
+                if broken != nil || query.reader.isEnded { break }
             }
             return position
         }
-        if let part = bytes.readSlice(length: taken) { now.bytes.writeImmutableBuffer(part) }
-        running = now
-        if let broken { return end(.lost("an answer to the proxy makes no sense: \(broken)")) }
-        guard now.bytes.readableBytes <= Self.internalBytesMax else { return end(.lost("an answer that is too long")) }
-        guard now.reader.isEnded else { return }
+        if let part = bytes.readSlice(length: taken) { query.bytes.writeImmutableBuffer(part) }
+        running = query
+        if let broken { return end(.lost("malformed response to an internal statement: \(broken)")) }
+        guard query.bytes.readableBytes <= Self.internalBytesMax else {
+            return end(.lost("the response to an internal statement is too large"))
+        }
+        guard query.reader.isEnded else { return }
         running = nil
-        now.then(.decode(now.bytes, shape: now.shape, capabilities: capabilities))
+        query.then(.decode(query.bytes, shape: query.shape, capabilities: capabilities))
     }
 }

@@ -33,12 +33,12 @@ public struct DirectDialler: BackendDialler {
     ) -> EventLoopFuture<any Channel> {
         let bootstrap = ClientBootstrap(group: eventLoop)
             .connectTimeout(timeout)
-            .channelOption(.writeBufferWaterMark, value: ProxyBuffers.waterMark)
-            .channelOption(.recvAllocator, value: ProxyBuffers.reads)
-            .channelOption(.maxMessagesPerRead, value: ProxyBuffers.messagesPerRead)
+            .channelOption(.writeBufferWaterMark, value: ProxyBufferLimits.waterMark)
+            .channelOption(.recvAllocator, value: ProxyBufferLimits.reads)
+            .channelOption(.maxMessagesPerRead, value: ProxyBufferLimits.messagesPerRead)
         switch address {
         case .tcp(let host, let port):
-            return LineTuning.toDatabase(bootstrap)
+            return TCPKeepalive.toDatabase(bootstrap)
                 .channelOption(.tcpOption(.tcp_nodelay), value: 1)
                 .channelInitializer { channel in
                     Self.writingDirectly(channel).flatMap { initializer(channel) }
@@ -53,7 +53,7 @@ public struct DirectDialler: BackendDialler {
                     }
                 }
                 .connect(unixDomainSocketPath: socket)
-        case .member: return eventLoop.makeFailedFuture(UnreachableBackend(address: address))
+        case .member: return eventLoop.makeFailedFuture(UnreachableBackendError(address: address))
         }
     }
 
@@ -62,7 +62,7 @@ public struct DirectDialler: BackendDialler {
     }
 }
 
-struct UnreachableBackend: Error, CustomStringConvertible {
+struct UnreachableBackendError: Error, CustomStringConvertible {
     var address: BackendAddress
     var description: String {
         "the database of \(address) listens on its own loopback only; set proxy.tunnel = true on all members, or let it listen "

@@ -16,7 +16,7 @@ struct BackendLogin {
 
     /// The client's handshake response. Its authentication data is replaced for each database.
     private var response: HandshakeResponse
-    private let secret: BackendSecret
+    private let secret: BackendCredential
     private let isEncrypted: Bool
     private(set) var greeting: HandshakeV10?
     private var salt: [UInt8] = []
@@ -26,7 +26,7 @@ struct BackendLogin {
     private(set) var flags: ServerStatus = .autocommit
 
     /// - Parameter isEncrypted: Requires TLS. Only the SSL request is sent in plain text.
-    init(_ response: HandshakeResponse, schema: String?, secret: BackendSecret, isEncrypted: Bool = false) {
+    init(_ response: HandshakeResponse, schema: String?, secret: BackendCredential, isEncrypted: Bool = false) {
         self.response = response
         self.response.database = schema
         self.secret = secret
@@ -55,7 +55,7 @@ struct BackendLogin {
         response.authentication = secret.nativeReply(salt: greeting.salt)
         guard isEncrypted else { return .send(response.payload, sequence: packet.sequence &+ 1) }
         guard greeting.capabilities.contains(.tls) else {
-            return .refused(.withoutTLS("it offers none; give it the options ssl_cert and ssl_key"))
+            return .refused(.withoutTLS("it offers none; set its options ssl_cert and ssl_key"))
         }
         return .encrypt(request: response.tlsRequest, response: response.payload, sequence: packet.sequence &+ 1)
     }
@@ -108,11 +108,12 @@ struct BackendLogin {
             if secret == .relayed { return .ask(packet.payload, sequence: packet.sequence &+ 1) }
             let request = try AuthenticationSwitch(packet.payload)
             guard request.plugin == NativePassword.plugin else {
-                return .broken("the account wants to log in with \(request.plugin), which the proxy can't do for it")
+                return .broken(
+                    "the account authenticates with \(request.plugin), which the proxy cannot use on its behalf")
             }
             salt = request.data
             return .send(ByteBuffer(bytes: secret.nativeReply(salt: request.data)), sequence: packet.sequence &+ 1)
-        default: return .broken("an unexpected answer to the login")
+        default: return .broken("unexpected response to the login")
         }
     }
 }

@@ -1,4 +1,3 @@
-import Logging
 import MariaDBWire
 import NIOCore
 
@@ -7,8 +6,8 @@ import NIOCore
 /// A connection is reset when its client disconnects, so that no lock or transaction outlives the client. The next
 /// client logs in with COM_CHANGE_USER, which makes the server start a fresh session for that account. Reuse saves
 /// connecting, a tunnel's handshakes and starting a server thread.
-final class BackendPool: BackendOwner, @unchecked Sendable {  // all state is confined to the loop
-    private struct Parked {
+final class BackendPool: BackendConnectionDelegate, @unchecked Sendable {  // all state is confined to the loop
+    private struct IdleConnection {
         var connection: BackendConnection
         /// Nil while the connection's COM_RESET_CONNECTION is in flight.
         var expiry: Scheduled<Void>?
@@ -20,7 +19,7 @@ final class BackendPool: BackendOwner, @unchecked Sendable {  // all state is co
     private let connectionsMax: Int
     private let eventLoop: any EventLoop
     /// The idle connections, reused last in, first out.
-    private var parked: [Parked] = []
+    private var idle: [IdleConnection] = []
     private var isClosed = false
 
     /// - Parameter connectionsMax: The pool's capacity; 0 disables pooling.
@@ -29,43 +28,43 @@ final class BackendPool: BackendOwner, @unchecked Sendable {  // all state is co
         self.eventLoop = eventLoop
     }
 
-    var count: Int { parked.count { $0.expiry != nil } }
+    var count: Int { idle.count { $0.expiry != nil } }
 
     /// Takes over a connection that its session no longer needs.
     ///
     /// - Returns: False if the pool is full or the connection is not reusable. The caller then still owns it.
     func offer(_ connection: BackendConnection) -> Bool {
-        guard !isClosed, parked.count < connectionsMax, connection.isReusable else { return false }
-        connection.hand(to: self)
-        parked.append(Parked(connection: connection))
+        guard !isClosed, idle.count < connectionsMax, connection.isReusable else { return false }
+        connection.setDelegate(self)
+        idle.append(IdleConnection(connection: connection))
         connection.run(ByteBuffer(bytes: [Command.resetConnection]), shape: .onePacket) { [self] answer in
-            guard let index = parked.lastIndex(where: { $0.connection === connection }) else { return }
-            parked.remove(at: index)
+            guard let index = idle.lastIndex(where: { $0.connection === connection }) else { return }
+            idle.remove(at: index)
             if case .error = answer { return connection.close() }
             let expiry = eventLoop.scheduleTask(in: Self.lifetime) { [weak self] in
                 guard let self else { return }
                 self.discard { $0 === connection }
             }
-            parked.append(Parked(connection: connection, expiry: expiry))
+            idle.append(IdleConnection(connection: connection, expiry: expiry))
         }
         return true
     }
 
     /// Removes a matching idle connection from the pool and passes ownership to the caller.
     func take(where fits: (BackendConnection) -> Bool) -> BackendConnection? {
-        guard let index = parked.lastIndex(where: { $0.expiry != nil && fits($0.connection) }) else { return nil }
-        let one = parked.remove(at: index)
-        one.expiry?.cancel()
-        return one.connection
+        guard let index = idle.lastIndex(where: { $0.expiry != nil && fits($0.connection) }) else { return nil }
+        let entry = idle.remove(at: index)
+        entry.expiry?.cancel()
+        return entry.connection
     }
 
     /// Closes the pooled connections that match the predicate.
     func discard(where isUseless: (BackendConnection) -> Bool) {
-        let useless = parked.filter { isUseless($0.connection) }
-        parked.removeAll { isUseless($0.connection) }
-        for one in useless {
-            one.expiry?.cancel()
-            one.connection.close()
+        let useless = idle.filter { isUseless($0.connection) }
+        idle.removeAll { isUseless($0.connection) }
+        for entry in useless {
+            entry.expiry?.cancel()
+            entry.connection.close()
         }
     }
 
@@ -74,10 +73,10 @@ final class BackendPool: BackendOwner, @unchecked Sendable {  // all state is co
         discard { _ in true }
     }
 
-    // MARK: BackendOwner
+    // MARK: BackendConnectionDelegate
 
     func mayLogIn(from address: String) -> Bool { false }
-    func header(for address: BackendAddress) -> ProxyHeader? { nil }
+    func header(for address: BackendAddress) -> ProxyProtocolHeader? { nil }
     func backend(_ backend: BackendConnection, asks payload: ByteBuffer) { discard { $0 === backend } }
     func backendLoggedIn(_ backend: BackendConnection) {}
     /// Data on an idle connection can only be the error with which the server disconnects.
@@ -85,9 +84,9 @@ final class BackendPool: BackendOwner, @unchecked Sendable {  // all state is co
         bytes.moveReaderIndex(to: bytes.writerIndex)
         discard { $0 === backend }
     }
-    func backendPaused(_ backend: BackendConnection) {}
+    func backendReadComplete(_ backend: BackendConnection) {}
     func backendWritabilityChanged(_ backend: BackendConnection) {}
-    func backend(_ backend: BackendConnection, ended reason: BackendEnd) {
+    func backend(_ backend: BackendConnection, ended reason: BackendCloseReason) {
         discard { $0 === backend }
     }
 }

@@ -41,7 +41,7 @@ public final class DatabaseTLS: Sendable {
             case .name(let file): .signedForHost(by: file.map(Authorities.path) ?? .system())
             }
         do { return try TLSContext(nil, trusting: accepted, from: .v12) } catch {
-            throw .tls("the proxy can't use the authorities for databases: \(error); check proxy.database_tls_ca")
+            throw .tls("the proxy can't load the CA certificates for databases: \(error); check proxy.database_tls_ca")
         }
     }
 

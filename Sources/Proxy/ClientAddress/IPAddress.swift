@@ -36,7 +36,7 @@ public struct IPAddress: Hashable, Sendable {
     public var isIPv4: Bool { bytes.count == 4 }
 
     /// The 16-byte IPv6 form; IPv4-mapped for an IPv4 address.
-    var wide: [UInt8] { isIPv4 ? Self.mapped + bytes : bytes }
+    var ipv6Bytes: [UInt8] { isIPv4 ? Self.mapped + bytes : bytes }
 }
 
 extension IPAddress: CustomStringConvertible {

@@ -10,10 +10,10 @@ struct CompressedFrameEncoder {
     private enum State {
         case header
         case small(left: Int)
-        case large(left: Int, LargeFrame)
+        case large(left: Int, LargeFrameCompressor)
     }
 
-    private let tools: CompressionTools
+    private let tools: ZlibStreamPool
     private var state = State.header
     /// The bytes of an incomplete packet header.
     private var header = ByteBuffer()
@@ -21,7 +21,7 @@ struct CompressedFrameEncoder {
     private var plain = ByteBuffer()
     private var wholeBytes = 0
 
-    init(tools: CompressionTools) { self.tools = tools }
+    init(tools: ZlibStreamPool) { self.tools = tools }
 
     /// Whether the output is at a packet boundary.
     var isBetweenPackets: Bool {
@@ -30,7 +30,7 @@ struct CompressedFrameEncoder {
     }
 
     /// Appends bytes of a packet stream, and passes each full frame to `emit`.
-    mutating func append(_ bytes: ByteBuffer, _ numbers: inout FrameNumbers, emit: (ByteBuffer) -> Void) {
+    mutating func append(_ bytes: ByteBuffer, _ numbers: inout FrameSequenceNumbers, emit: (ByteBuffer) -> Void) {
         var bytes = bytes
         while bytes.readableBytes > 0 {
             switch state {
@@ -50,14 +50,14 @@ struct CompressedFrameEncoder {
                 frame.append(part)
                 if frame.plainLeft == 0 { emit(frame.end(number: numbers.takeNext())) }
                 let rest = left - count
-                let next = frame.plainLeft > 0 || rest == 0 ? frame : LargeFrame(plainBytes: rest, tools)
+                let next = frame.plainLeft > 0 || rest == 0 ? frame : LargeFrameCompressor(plainBytes: rest, tools)
                 become(.large(left: rest, next))
             }
         }
     }
 
     /// Emits a frame with all complete packets that are buffered.
-    mutating func flush(_ numbers: inout FrameNumbers, emit: (ByteBuffer) -> Void) {
+    mutating func flush(_ numbers: inout FrameSequenceNumbers, emit: (ByteBuffer) -> Void) {
         guard wholeBytes > 0, let packets = plain.readSlice(length: wholeBytes) else { return }
         emit(frame(packets, number: numbers.takeNext()))
         wholeBytes = 0
@@ -65,13 +65,13 @@ struct CompressedFrameEncoder {
         plain = plain.readableBytes == 0 ? ByteBuffer() : ByteBuffer(bytes: plain.readableBytesView)
     }
 
-    private mutating func begin(_ numbers: inout FrameNumbers, _ emit: (ByteBuffer) -> Void) {
+    private mutating func begin(_ numbers: inout FrameSequenceNumbers, _ emit: (ByteBuffer) -> Void) {
         let count =
             Int(header.getInteger(at: header.readerIndex, endianness: .little, as: UInt32.self) ?? 0) & 0xFF_FFFF
         let all = PacketFraming.headerBytes + count
         if plain.readableBytes + all > CompressedFraming.plainBytesPerFrame { flush(&numbers, emit: emit) }
         if all > CompressedFraming.plainBytesPerFrame {
-            let frame = LargeFrame(plainBytes: all, tools)
+            let frame = LargeFrameCompressor(plainBytes: all, tools)
             frame.append(header)
             become(.large(left: count, frame))
         } else {
@@ -103,18 +103,18 @@ struct CompressedFrameEncoder {
 }
 
 /// A frame for one large packet, compressed incrementally as the packet arrives.
-final class LargeFrame {
+final class LargeFrameCompressor {
     /// The most input for which zlib's worst-case output still fits in a frame.
     static let plainBytesMax = CompressedFraming.payloadBytesMax - (64 << 10)
 
     private let plainBytes: Int
     private(set) var plainLeft: Int
-    private let tools: CompressionTools
+    private let tools: ZlibStreamPool
     private let deflater: Deflater
     private var output = ByteBuffer()
 
     /// - Parameter plainBytes: The remaining length of the packet. The frame takes at most ``plainBytesMax`` of it.
-    init(plainBytes: Int, _ tools: CompressionTools) {
+    init(plainBytes: Int, _ tools: ZlibStreamPool) {
         self.plainBytes = min(plainBytes, Self.plainBytesMax)
         plainLeft = self.plainBytes
         self.tools = tools
@@ -129,7 +129,7 @@ final class LargeFrame {
     }
 
     func end(number: UInt8) -> ByteBuffer {
-        tools.giveBack(deflater)
+        tools.release(deflater)
         var header = ByteBuffer()
         header.writeCompressedHeader(
             length: output.readableBytes - CompressedFraming.headerBytes, number: number, plainBytes: plainBytes)

@@ -14,7 +14,7 @@ final class CompressionHandler: ChannelDuplexHandler {
 
     private var decoder: CompressedFrameDecoder
     private var encoder: CompressedFrameEncoder
-    private var numbers = FrameNumbers()
+    private var numbers = FrameSequenceNumbers()
     /// Compressed input that is not decoded yet.
     private var received: ByteBuffer
     private var isDecoding = false
@@ -23,7 +23,7 @@ final class CompressionHandler: ChannelDuplexHandler {
     private var isBroken = false
 
     /// - Parameter rest: Unparsed bytes that the client sent after its login.
-    init(tools: CompressionTools, rest: ByteBuffer) {
+    init(tools: ZlibStreamPool, rest: ByteBuffer) {
         decoder = CompressedFrameDecoder(tools: tools)
         encoder = CompressedFrameEncoder(tools: tools)
         received = rest

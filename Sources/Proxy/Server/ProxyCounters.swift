@@ -1,6 +1,7 @@
 import Probes
 
-/// What a proxy has counted since it started. Each event loop counts for itself; ``MySQLProxy/counters()`` adds them up.
+/// What a proxy has counted since it started. Each event loop counts for itself; ``MySQLProxy/counters()`` adds them
+/// up.
 public struct ProxyCounters: Sendable, Hashable {
     /// Accepted client connections, excluding those rejected at the connection limit.
     public var connections: UInt64 = 0
@@ -49,7 +50,7 @@ extension ProxyCounters {
             .counter("wolfscale_proxy_clients_total", "Clients that have connected.", connections),
             .counter("wolfscale_proxy_logins_refused_total", "Logins that were refused.", loginsRefused),
             .each(
-                .counter, "wolfscale_proxy_commands_total", "Commands by where they were sent.",
+                .counter, "wolfscale_proxy_commands_total", "Commands by destination.",
                 [("leader", commandsAtLeader), ("replica", commandsAtReplica)]
             ) { (["route": $0.0], Double($0.1)) },
             .each(
@@ -67,7 +68,7 @@ extension ProxyCounters {
             ) { (["outcome": $0.0], Double($0.1)) },
             .each(
                 .counter, "wolfscale_proxy_backend_connections_total",
-                "Connections to databases, made or taken from the pool.",
+                "Connections to databases, opened or taken from the pool.",
                 [("opened", backendsOpened), ("pooled", backendsReused)]
             ) { (["origin": $0.0], Double($0.1)) },
             .gauge(

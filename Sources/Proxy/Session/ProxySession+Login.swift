@@ -5,12 +5,34 @@ import NIOCore
 import Statements
 import TLS
 
+/// What the proxy knows about a client from its connection and its login.
+struct ClientLoginState {
+    let salt = NativePassword.makeSalt()
+    var decoder = PacketDecoder(payloadBytesMax: ProxySession.loginBytesMax)
+    /// The sequence number of the next login packet to the client.
+    var sequence: UInt8 = 0
+    var handshake: HandshakeResponse?
+    var secret = BackendCredential.empty
+    /// The SHA-256 of the certificate that the client was shown; nil without TLS.
+    var certificateFingerprint: [UInt8]?
+    var isEncrypted: Bool { certificateFingerprint != nil }
+    /// The client's address and the proxy's, or those of a PROXY header. Nil without TCP.
+    var ends: ConnectionEndpoints?
+    /// True until the client's first bytes were checked for a PROXY header.
+    var mayGetProxyHeader = true
+    /// The accounts with the client's user name, and the host pattern of the one that matched.
+    var accounts: [ProxyAccount] = []
+    var accountHost = ""
+
+    var clientAddress: String { ends?.source.description ?? "localhost" }
+}
+
 /// The client's login: greeted by the proxy, checked against the accounts of the cluster, then repeated at a database.
 extension ProxySession {
     /// Closes the connection unless the client logs in within `loginTimeout`.
-    func limitLogin() {
-        loginDeadline?.cancel()
-        loginDeadline = eventLoop.scheduleTask(in: worker.configuration.loginTimeout) { [weak self] in
+    func startLoginTimeout() {
+        timers.loginDeadline?.cancel()
+        timers.loginDeadline = eventLoop.scheduleTask(in: worker.configuration.loginTimeout) { [weak self] in
             guard let self, machine.phase != .ready else { return }
             close()
         }
@@ -18,11 +40,11 @@ extension ProxySession {
 
     func greet() {
         let greeting = HandshakeV10(
-            serverVersion: worker.shared.serverVersion, connectionID: connectionID, salt: salt,
+            serverVersion: worker.shared.serverVersion, connectionID: connectionID, salt: login.salt,
             capabilities: worker.configuration.tls == nil ? Self.capabilities : Self.capabilities.union(.tls),
             plugin: NativePassword.plugin)
         answer(greeting.payload, sequence: 0)
-        sequence = 1
+        login.sequence = 1
     }
 
     /// The capabilities of MariaDB 10.11, except TLS, which is added if the proxy has a certificate.
@@ -31,10 +53,10 @@ extension ProxySession {
         .subtracting(.tls)
 
     func receiveLogin() {
-        guard !isFirst || takeProxyHeader() else { return }
+        guard !login.mayGetProxyHeader || takeProxyHeader() else { return }
         do throws(WireError) {
-            guard let packet = try decoder.next(from: &input) else { return }
-            sequence = packet.sequence &+ 1
+            guard let packet = try login.decoder.next(from: &input) else { return }
+            login.sequence = packet.sequence &+ 1
             switch machine.phase {
             case .switching: check(reply: Array(buffer: packet.payload))
             case .relaying:
@@ -46,8 +68,8 @@ extension ProxySession {
     }
 
     private func receiveHello(_ payload: ByteBuffer) throws(WireError) {
-        if !isEncrypted, HandshakeResponse.isTLSRequest(payload) { return encrypt() }
-        guard isEncrypted || !worker.configuration.requiresTLS else {
+        if !login.isEncrypted, HandshakeResponse.isTLSRequest(payload) { return encrypt() }
+        guard login.isEncrypted || !worker.configuration.requiresTLS else {
             return refuse(
                 3159, "HY000", "Connections using insecure transport are prohibited (proxy.tls_required)")
         }
@@ -59,7 +81,7 @@ extension ProxySession {
 
     /// Stores the client's handshake response and derives the session's initial settings from it.
     func take(_ response: HandshakeResponse) {
-        hello = response
+        login.handshake = response
         machine.tracking.isEnabled = response.capabilities.contains(.sessionTracking)
         machine.settings.schema = response.database
         machine.settings.ignoresSpace = response.capabilities.contains(.ignoreSpace)
@@ -70,19 +92,19 @@ extension ProxySession {
     private func authenticate(plugin: String?, reply: [UInt8]) {
         if plugin == nil || plugin == NativePassword.plugin { return check(reply: reply) }
         machine.phase = .switching
-        answer(AuthenticationSwitch(plugin: NativePassword.plugin, data: salt).payload, sequence: sequence)
+        answer(AuthenticationSwitch(plugin: NativePassword.plugin, data: login.salt).payload, sequence: login.sequence)
     }
 
     /// Authenticates the client against the cached accounts. A refusal is checked once more against freshly read ones.
     func check(reply: [UInt8], fresh: Bool = false) {
-        guard let hello else { return close() }
+        guard let handshake = login.handshake else { return close() }
         machine.phase = .checking
-        if let known = worker.accounts.recent(named: hello.user, fresh: fresh, at: eventLoop.now) {
+        if let known = worker.accounts.recent(named: handshake.user, fresh: fresh, at: eventLoop.now) {
             return decide(known, isFresh: fresh, reply: reply)
         }
         let promise = eventLoop.makePromise(of: [ProxyAccount].self)
         promise.completeWithTask { [accounts = worker.accounts] in
-            try await accounts.accounts(named: hello.user, fresh: fresh)
+            try await accounts.accounts(named: handshake.user, fresh: fresh)
         }
         promise.futureResult.whenComplete { [self] result in
             guard machine.phase == .checking else { return }
@@ -97,25 +119,25 @@ extension ProxySession {
 
     /// - Parameter isFresh: Whether the accounts were just reloaded. If not, a refusal reloads them and retries.
     private func decide(_ found: [ProxyAccount], isFresh: Bool, reply: [UInt8]) {
-        let user = hello?.user ?? ""
+        let user = login.handshake?.user ?? ""
         let decision = LoginDecision.make(
-            accounts: found, user: user, address: clientAddress,
+            accounts: found, user: user, address: login.clientAddress,
             resolvesLoopback: worker.configuration.resolvesLoopback,
-            reply: reply, salt: salt)
+            reply: reply, salt: login.salt)
         if decision == .denied, !isFresh { return check(reply: reply, fresh: true) }
-        accounts = found
-        let own = account(from: clientAddress)
-        accountHost = own?.host ?? ""
+        login.accounts = found
+        let own = account(from: login.clientAddress)
+        login.accountHost = own?.host ?? ""
         if decision == .denied || decision == .locked { worker.counters.loginsRefused += 1 }
-        let denied = "Access denied for user '\(user.prefix(80))'@'\(clientAddress)'"
-        if decision != .denied, let own, let reason = transportObstacle(own) {
+        let denied = "Access denied for user '\(user.prefix(80))'@'\(login.clientAddress)'"
+        if decision != .denied, let own, let reason = transportViolation(own) {
             return refuse(1045, "28000", "\(denied): \(reason)")
         }
         switch decision {
         case .accepted(let secret): connectAtLogin(secret)
-        case .denied: refuseGuess("\(denied) (using password: \(reply.isEmpty ? "NO" : "YES"))")
+        case .denied: refuseWrongPassword("\(denied) (using password: \(reply.isEmpty ? "NO" : "YES"))")
         case .locked: refuse(4151, "HY000", "Access denied, this account is locked")
-        case .needs(Self.cachingSHA2) where !isEncrypted && worker.configuration.databaseTLS != nil:
+        case .needs(Self.cachingSHA2) where !login.isEncrypted && worker.configuration.databaseTLS != nil:
             refuse(1045, "28000", "\(denied): with proxy.database_tls, \(Self.cachingSHA2) needs a TLS connection")
         case .needs(let plugin) where Self.relayed.contains(plugin): connectAtLogin(.relayed)
         case .needs(let plugin):
@@ -128,17 +150,17 @@ extension ProxySession {
 
     /// Why the client's connection violates the account's `REQUIRE` clause; nil if it does not. The database cannot
     /// check this, as it only sees the proxy's connection.
-    private func transportObstacle(_ account: ProxyAccount) -> String? {
+    private func transportViolation(_ account: ProxyAccount) -> String? {
         switch account.transport {
         case .any: nil
-        case .encrypted: isEncrypted ? nil : "the account needs TLS (REQUIRE SSL)"
+        case .encrypted: login.isEncrypted ? nil : "the account needs TLS (REQUIRE SSL)"
         case .certified: "the account needs a client certificate, which does not go through the proxy"
         }
     }
 
     /// Logs a wrong password, and delays the error response if the address has sent many.
-    private func refuseGuess(_ message: String) {
-        let delay = worker.shared.wrongLogin(from: clientAddress, logger, message)
+    private func refuseWrongPassword(_ message: String) {
+        let delay = worker.shared.recordFailedLogin(from: login.clientAddress, logger, message)
         guard delay > .zero else { return refuse(1045, "28000", message) }
         eventLoop.scheduleTask(in: delay) { [weak self] in
             guard let self, machine.phase == .checking else { return }
@@ -148,32 +170,31 @@ extension ProxySession {
 
     private func account(from address: String) -> ProxyAccount? {
         LoginDecision.account(
-            of: accounts, user: hello?.user ?? "", address: address,
+            of: login.accounts, user: login.handshake?.user ?? "", address: address,
             resolvesLoopback: worker.configuration.resolvesLoopback)
     }
 
     /// Without a PROXY header, the database sees the proxy's address. That must match the same account as the client's
     /// address, or the client would get privileges meant for another host.
-    func mayLogIn(from address: String) -> Bool { account(from: address)?.host == accountHost }
+    func mayLogIn(from address: String) -> Bool { account(from: address)?.host == login.accountHost }
 
     /// Whether the database accepts this login only over TLS, even through a tunnel or on the same host.
     var accountNeedsTLS: Bool {
-        guard let account = account(from: clientAddress) else { return false }
+        guard let account = account(from: login.clientAddress) else { return false }
         // A caching_sha2_password client sends its password in clear over TLS, and RSA-encrypted otherwise. The
         // database connection must match.
         let sendsPassword =
-            isEncrypted && secret == .relayed && account.methods.contains(.other(plugin: Self.cachingSHA2))
+            login.isEncrypted && login.secret == .relayed && account.methods.contains(.other(plugin: Self.cachingSHA2))
         return account.transport == .encrypted || sendsPassword
     }
 
-    func header(for address: BackendAddress) -> ProxyHeader? {
+    func header(for address: BackendAddress) -> ProxyProtocolHeader? {
         switch address {
-        case .local, .member: worker.configuration.databasesTakeHeaders ? ends.map { ProxyHeader(ends: $0) } : nil
+        case .local, .member:
+            worker.configuration.databasesTakeHeaders ? login.ends.map { ProxyProtocolHeader(ends: $0) } : nil
         case .tcp: nil
         }
     }
-
-    var clientAddress: String { ends?.source.description ?? "localhost" }
 
     /// The authentication plugins whose exchange can be relayed. Never `unix_socket`: the database would see the
     /// agent's OS user.
@@ -189,48 +210,52 @@ extension ProxySession {
         do {
             try DirectSocket.addNearestToSocket(TLSHandler(accepting: tls.context), to: context.pipeline.syncOperations)
         } catch { return close() }
-        certificateFingerprint = tls.fingerprint
+        login.certificateFingerprint = tls.fingerprint
         // Bytes that followed the SSL request belong to the TLS handshake. They must never be treated as decrypted
         // input.
         let rest = input
         input = ByteBuffer()
-        decoder = PacketDecoder(payloadBytesMax: Self.loginBytesMax)
+        login.decoder = PacketDecoder(payloadBytesMax: Self.loginBytesMax)
         if rest.readableBytes > 0 { context.pipeline.fireChannelRead(rest) }
     }
 
     func refuse(_ code: UInt16, _ sqlState: String, _ message: String) {
-        answer(.error(code, sqlState, message), sequence: sequence)
+        answer(.error(code, sqlState, message), sequence: login.sequence)
         close()
     }
 
     /// Logs the client in to a database.
-    private func connectAtLogin(_ secret: BackendSecret) {
-        self.secret = secret
+    private func connectAtLogin(_ secret: BackendCredential) {
+        login.secret = secret
         // The wait for a leader has its own timeout.
-        loginDeadline?.cancel()
+        timers.loginDeadline?.cancel()
         machine.phase = .connecting
         advance()
     }
 
     func loginDone(_ backend: BackendConnection) {
-        loginDeadline?.cancel()
+        timers.loginDeadline?.cancel()
         stopWaiting()
-        if let version = backend.serverVersion { worker.shared.learned(version: version) }
+        if let version = backend.serverVersion { worker.shared.setServerVersion(version) }
         var welcome = okPayload
-        if let certificateFingerprint, let stored = storedPassword {
+        if let fingerprint = login.certificateFingerprint, let stored = storedPassword {
             welcome.writeLengthEncodedString(
                 NativePassword.proof(
-                    stored: stored, salt: salt, certificate: certificateFingerprint))
+                    stored: stored, salt: login.salt, certificate: fingerprint))
         }
-        answer(welcome, sequence: sequence)
+        answer(welcome, sequence: login.sequence)
         if input.readableBytes == 0 { input = ByteBuffer() } else { input.discardReadBytes() }
-        if hello?.capabilities.contains(.compress) == true, compression == nil { compress() } else { pump() }
+        if login.handshake?.capabilities.contains(.compress) == true, compression == nil {
+            compress()
+        } else {
+            processInput()
+        }
     }
 
     private var storedPassword: [UInt8]? {
-        switch secret {
+        switch login.secret {
         case .digest(let digest): NativePassword.stored(passwordDigest: digest)
-        case .relayed: account(from: clientAddress)?.passwordKey
+        case .relayed: account(from: login.clientAddress)?.passwordKey
         case .empty: nil
         }
     }
@@ -240,7 +265,7 @@ extension ProxySession {
     /// Switches to the compressed protocol, which starts after the login's OK packet.
     private func compress() {
         guard let context else { return close() }
-        let handler = CompressionHandler(tools: worker.compressionTools, rest: input)
+        let handler = CompressionHandler(tools: worker.zlibStreams, rest: input)
         compression = handler
         input = ByteBuffer()
         do { try context.pipeline.syncOperations.addHandler(handler, position: .before(self)) } catch { close() }
@@ -252,7 +277,7 @@ extension ProxySession {
     func changeUser(_ packet: ByteBuffer) {
         var bytes = packet
         bytes.moveReaderIndex(forwardBy: PacketFraming.headerBytes + 1)
-        guard var response = hello, let user = bytes.readNullTerminatedSlice(),
+        guard var response = login.handshake, let user = bytes.readNullTerminatedSlice(),
             let count = bytes.readInteger(as: UInt8.self), let reply = bytes.readSlice(length: Int(count)),
             let schema = bytes.readNullTerminatedSlice()
         else {
@@ -268,13 +293,13 @@ extension ProxySession {
         if response.capabilities.contains(.connectAttributes) {
             response.attributes = bytes.readableBytes > 0 ? bytes : nil
         }
-        machine = SessionMachine(worker.configuration)
-        closeUnrecorded()
+        machine = SessionStateMachine(worker.configuration)
+        closeDroppedConnections()
         take(response)
         // MariaDB honours CLIENT_IGNORE_SPACE only at the first login.
         machine.settings.ignoresSpace = false
-        sequence = 1
-        decoder = PacketDecoder(payloadBytesMax: Self.loginBytesMax)
+        login.sequence = 1
+        login.decoder = PacketDecoder(payloadBytesMax: Self.loginBytesMax)
         authenticate(plugin: plugin, reply: Array(buffer: reply))
     }
 
@@ -288,25 +313,25 @@ extension ProxySession {
     /// - Returns: False if more bytes are needed, or the client was refused.
     private func takeProxyHeader() -> Bool {
         let networks = worker.configuration.proxyProtocolNetworks
-        let isWelcome = ends.map { ends in networks.contains { $0.contains(ends.source) } } ?? false
-        do throws(ProxyHeaderError) {
-            switch try ProxyHeader.read(from: &input, isWelcome: isWelcome) {
+        let isAllowed = login.ends.map { ends in networks.contains { $0.contains(ends.source) } } ?? false
+        do throws(ProxyProtocolError) {
+            switch try ProxyProtocolHeader.read(from: &input, isAllowed: isAllowed) {
             case .incomplete: return false
             case .absent: break
-            case .header(let header): ends = header.ends ?? ends
+            case .header(let header): login.ends = header.ends ?? login.ends
             }
-            isFirst = false
+            login.mayGetProxyHeader = false
             return true
         } catch {
-            let reason = isWelcome ? "\(error)" : "\(clientAddress) is not in proxy.proxy_protocol_networks"
-            worker.shared.warnOfHeader(logger, "refused a PROXY header from \(clientAddress): \(reason)")
+            let reason = isAllowed ? "\(error)" : "\(login.clientAddress) is not in proxy.proxy_protocol_networks"
+            worker.shared.warnOfHeader(logger, "refused a PROXY header from \(login.clientAddress): \(reason)")
             refuse(1043, "08S01", "Bad handshake: a PROXY header that can't be taken")
             return false
         }
     }
 
     /// The PROXY header with the client's address for new database connections; nil unless configured.
-    var headerForDatabases: ProxyHeader? {
-        worker.configuration.tellsClientAddress ? ends.map { ProxyHeader(ends: $0) } : nil
+    var headerForDatabases: ProxyProtocolHeader? {
+        worker.configuration.tellsClientAddress ? login.ends.map { ProxyProtocolHeader(ends: $0) } : nil
     }
 }

@@ -5,41 +5,39 @@ import MariaDBWire
 import NIOCore
 import Statements
 
-/// The channel handler for one client. It feeds events to the ``SessionMachine`` and executes the actions that it
+/// The channel handler for one client. It feeds events to the ``SessionStateMachine`` and executes the actions that it
 /// returns.
-final class ProxySession: ChannelInboundHandler, FlushOwner, @unchecked Sendable {  // confined to the loop
+final class ProxySession: ChannelInboundHandler, DeferredFlushable, @unchecked Sendable {  // confined to the loop
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
 
+    struct Timers {
+        var loginDeadline: Scheduled<Void>?
+        var failoverWait: Scheduled<Void>?
+        var pause: Scheduled<Void>?
+    }
+
+    /// The parser state of the response that is being forwarded to the client.
+    struct ForwardedResponse {
+        var reader = ResponseReader(.results, capabilities: [])
+        /// Rewrites a response's sequence numbers after the proxy has inserted packets.
+        var renumbering: PacketStreamScanner?
+    }
+
+    private enum InputLoopState { case idle, running, rerunRequested }
+
     let worker: ProxyWorker
     let connectionID: UInt32
-    var machine: SessionMachine
-    /// The version of the shared confirmed writes that was last copied to ``SessionMachine/confirmed``.
+    var machine: SessionStateMachine
+    /// The version of the shared confirmed writes that was last copied to ``ReadConsistencyState/confirmed``.
     private var writesVersion: UInt64 = 0
     var context: ChannelHandlerContext?
     /// Bytes from the client that are not parsed yet.
     var input = ByteBuffer()
 
-    // MARK: The login
-
-    let salt = NativePassword.makeSalt()
-    var decoder = PacketDecoder(payloadBytesMax: ProxySession.loginBytesMax)
-    /// The sequence number of the next login packet to the client.
-    var sequence: UInt8 = 0
-    var hello: HandshakeResponse?
-    var secret = BackendSecret.empty
-    /// The SHA-256 of the certificate that the client was shown; nil without TLS.
-    var certificateFingerprint: [UInt8]?
-    var isEncrypted: Bool { certificateFingerprint != nil }
+    var login = ClientLoginState()
+    var timers = Timers()
     var compression: CompressionHandler?
-    /// The client's address and the proxy's, or those of a PROXY header. Nil without TCP.
-    var ends: ConnectionEnds?
-    /// True until the client's first bytes were checked for a PROXY header.
-    var isFirst = true
-    /// The accounts with the client's user name, and the host pattern of the one that matched.
-    var accounts: [ProxyAccount] = []
-    var accountHost = ""
-    var loginDeadline: Scheduled<Void>?
 
     // MARK: Databases
 
@@ -48,22 +46,17 @@ final class ProxySession: ChannelInboundHandler, FlushOwner, @unchecked Sendable
     /// When to try lost replicas again.
     var lostReplicas: [BackendAddress: NIODeadline] = [:]
     /// The database connection that is sending a response, or receiving the rest of a command.
-    var answering: BackendConnection?
-    var reader = ResponseReader(.results, capabilities: [])
-    /// Rewrites a response's sequence numbers after the proxy has inserted packets.
-    var renumbering: FrameCounter?
-    /// Set while the rest of a large command, or a LOAD DATA LOCAL file, is forwarded to ``answering``.
-    var streaming: FrameCounter?
-    private var failoverWait: Scheduled<Void>?
-    private var pause: Scheduled<Void>?
-    var killing: Kill?
+    var activeBackend: BackendConnection?
+    var response = ForwardedResponse()
+    /// Set while the rest of a large command, or a LOAD DATA LOCAL file, is forwarded to ``activeBackend``.
+    var streaming: PacketStreamScanner?
+    var pendingKill: PendingKill?
     /// A KILL CONNECTION for this session has passed through a proxy.
     var isKilled = false
 
     var isReadingClient = true
-    private var isPumping = false
-    private var mustPumpAgain = false
-    var owesFlush = false
+    private var inputLoop = InputLoopState.idle
+    var hasPendingFlush = false
 
     /// The size limit of a handshake response, including its connection attributes.
     static let loginBytesMax = 64 << 10
@@ -76,7 +69,7 @@ final class ProxySession: ChannelInboundHandler, FlushOwner, @unchecked Sendable
     init(worker: ProxyWorker, connectionID: UInt32) {
         self.worker = worker
         self.connectionID = connectionID
-        machine = SessionMachine(worker.configuration)
+        machine = SessionStateMachine(worker.configuration)
     }
 
     var view: ProxyView { worker.view }
@@ -85,32 +78,32 @@ final class ProxySession: ChannelInboundHandler, FlushOwner, @unchecked Sendable
 
     // MARK: Executing the state machine's actions
 
-    func tell(_ event: (inout SessionMachine) -> SessionMachine.Action) {
+    func drive(_ event: (inout SessionStateMachine) -> SessionStateMachine.Action) {
         machine.servers = servers
-        carryOut(event(&machine))
+        perform(event(&machine))
     }
 
-    func advance() { tell { $0.next() } }
+    func advance() { drive { $0.next() } }
 
     var servers: AvailableServers {
         AvailableServers(
             leaderEpoch: view.leader?.epoch,
-            hasReplica: secret != .relayed && view.replicas.contains { mayTry($0.address) },
+            hasReplica: login.secret != .relayed && view.replicas.contains { mayTry($0.address) },
             isLeaderCertain: worker.shared.trustsLeader,
             hasLease: worker.shared.hasSiteLease, isDraining: view.drain != nil, isGalera: view.bridgedDomains != nil)
     }
 
-    func carryOut(_ action: SessionMachine.Action) {
-        closeUnrecorded()
+    func perform(_ action: SessionStateMachine.Action) {
+        closeDroppedConnections()
         switch action {
         case .wait: break
         case .awaitLeader: awaitLeader()
         case .pause:
             awaitLeader()
             pauseShortly()
-        case .connect(let place): connect(place)
-        case .run(let step, let place): run(step, at: place)
-        case .send(let packet, let place): send(packet, to: place)
+        case .connect(let role): connect(role)
+        case .run(let step, let role): run(step, at: role)
+        case .send(let packet, let role): send(packet, to: role)
         case .closeStatement(let atLeader, let atReplica):
             if let atLeader { leader?.closeStatement(atLeader) }
             if let atReplica { replica?.closeStatement(atReplica) }
@@ -119,65 +112,65 @@ final class ProxySession: ChannelInboundHandler, FlushOwner, @unchecked Sendable
         case .changeUser(let packet): changeUser(packet)
         case .finish(let reply): finish(reply)
         case .refuse(let reply):
-            answer(reply, sequence: machine.phase == .ready ? 1 : sequence)
+            answer(reply, sequence: machine.phase == .ready ? 1 : login.sequence)
             close()
         case .end: close()
         }
     }
 
     private func awaitLeader() {
-        guard failoverWait == nil else { return }
+        guard timers.failoverWait == nil else { return }
         // After most failures there is a new leader within a second.
         let limit =
             machine.mayLogInAtReplica
             ? min(.seconds(1), worker.configuration.failoverWait) : worker.configuration.failoverWait
-        failoverWait = eventLoop.scheduleTask(in: limit) { [weak self] in
-            self?.failoverWait = nil
-            self?.machine.isWaitOver = true
+        timers.failoverWait = eventLoop.scheduleTask(in: limit) { [weak self] in
+            self?.timers.failoverWait = nil
+            self?.machine.retry.hasTimedOut = true
             self?.publishLeaderTimeout()
             self?.advance()
         }
     }
 
     private func pauseShortly() {
-        guard pause == nil else { return }
-        pause = eventLoop.scheduleTask(in: .milliseconds(50)) { [weak self] in
-            self?.pause = nil
-            self?.machine.isPaused = false
+        guard timers.pause == nil else { return }
+        timers.pause = eventLoop.scheduleTask(in: .milliseconds(50)) { [weak self] in
+            self?.timers.pause = nil
+            self?.machine.retry.isPaused = false
             self?.advance()
         }
     }
 
     func stopWaiting() {
-        guard failoverWait != nil || pause != nil else { return }
-        failoverWait?.cancel()
-        pause?.cancel()
-        (failoverWait, pause) = (nil, nil)
+        guard timers.failoverWait != nil || timers.pause != nil else { return }
+        timers.failoverWait?.cancel()
+        timers.pause?.cancel()
+        (timers.failoverWait, timers.pause) = (nil, nil)
     }
 
-    private func run(_ step: SessionStep, at place: Place) {
-        guard let backend = connection(place) else { return close() }
+    private func run(_ step: SessionSetupStep, at role: BackendRole) {
+        guard let backend = connection(role) else { return close() }
         if case .awaitPosition(let position, let isOwn) = step.purpose {
             return awaitPosition(position, isOwn: isOwn, by: step, at: backend)
         }
         if step.purpose == .readLeaderPosition { return requestPosition(of: backend) }
         backend.run(step.payload, shape: step.shape) { [self] answer in
             if case .error(let error) = answer {
-                let reason = machine.meansReadOnly(error.code, at: place) ? "it is read-only" : "\(error)"
+                let reason = machine.meansReadOnly(error.code, at: role) ? "it is read-only" : "\(error)"
                 logger.info(
                     "cannot move a session to this database",
                     metadata: ["at": "\(backend.address)", "error": "\(reason)"])
             }
-            tell { $0.answered(answer, at: place) }
+            drive { $0.answered(answer, at: role) }
         }
     }
 
-    private func finish(_ reply: SessionMachine.Reply) {
+    private func finish(_ reply: SessionStateMachine.Reply) {
         stopWaiting()
         // If the client is still sending a large command, its rest would be parsed as the next command.
         let isCut = streaming != nil
         answer(reply)
-        if isCut { close() } else { pump() }
+        if isCut { close() } else { processInput() }
     }
 
     // MARK: The client's channel
@@ -190,8 +183,8 @@ final class ProxySession: ChannelInboundHandler, FlushOwner, @unchecked Sendable
 
     func channelActive(context: ChannelHandlerContext) {
         worker.opened(self)
-        ends = ConnectionEnds(accepted: context.channel)
-        limitLogin()
+        login.ends = ConnectionEndpoints(accepted: context.channel)
+        startLoginTimeout()
         greet()
     }
 
@@ -204,29 +197,28 @@ final class ProxySession: ChannelInboundHandler, FlushOwner, @unchecked Sendable
             input.writeBuffer(&bytes)
         }
         if streaming != nil { stream() }
-        pump()
+        processInput()
     }
 
-    func channelReadComplete(context: ChannelHandlerContext) { if streaming != nil { answering?.flush() } }
+    func channelReadComplete(context: ChannelHandlerContext) { if streaming != nil { activeBackend?.flush() } }
 
     func channelInactive(context: ChannelHandlerContext) { close() }
     func errorCaught(context: ChannelHandlerContext, error: any Error) { close() }
 
     func channelWritabilityChanged(context: ChannelHandlerContext) {
-        answering?.setReading(context.channel.isWritable)
-        if context.channel.isWritable, machine.phase == .ready { pump() }
+        activeBackend?.setReading(context.channel.isWritable)
+        if context.channel.isWritable, machine.phase == .ready { processInput() }
     }
 
     /// Processes as much buffered client input as possible. Commands that are answered immediately re-enter this
     /// method, which then only requests another iteration.
-    func pump() {
-        guard !isPumping else { return mustPumpAgain = true }
-        isPumping = true
+    func processInput() {
+        guard inputLoop == .idle else { return inputLoop = .rerunRequested }
         repeat {
-            mustPumpAgain = false
+            inputLoop = .running
             takeInput()
-        } while mustPumpAgain
-        isPumping = false
+        } while inputLoop == .rerunRequested
+        inputLoop = .idle
     }
 
     private func takeInput() {
@@ -234,8 +226,8 @@ final class ProxySession: ChannelInboundHandler, FlushOwner, @unchecked Sendable
             switch machine.phase {
             case .greeted, .switching, .relaying: return receiveLogin()
             case .ready:
-                guard takesCommands, begin() else { return holdClient() }
-            case .checking, .connecting: return holdClient()
+                guard takesCommands, begin() else { return applyBackpressure() }
+            case .checking, .connecting: return applyBackpressure()
             case .closed: return
             }
         }
@@ -260,22 +252,22 @@ final class ProxySession: ChannelInboundHandler, FlushOwner, @unchecked Sendable
         let isLarge = count > Self.inspectedBytesMax
         let needed = PacketFraming.headerBytes + (isLarge ? Self.largeHeadBytes : count)
         guard input.readableBytes >= needed else { return false }
-        var counter = FrameCounter(until: .shortPacket, numbersFrom: compression == nil ? nil : 0)
+        var counter = PacketStreamScanner(until: .shortPacket, numbersFrom: compression == nil ? nil : 0)
         guard let packet = isLarge ? counter.take(from: &input) : input.readSlice(length: needed) else { return false }
         if isLarge, !counter.isEnded { streaming = counter }
         if input.readableBytes == 0 { input = ByteBuffer() }
         if let compression {
             // Flush the previous response before the frame sequence numbers restart.
-            flushOwed()
+            flushIfPending()
             compression.commandBegins()
         }
-        if let writes = worker.shared.writes.changed(since: &writesVersion) { machine.confirmed = writes }
-        tell { $0.begin(packet, isWhole: !isLarge) }
+        if let writes = worker.shared.writes.changed(since: &writesVersion) { machine.reads.confirmed = writes }
+        drive { $0.begin(packet, isWhole: !isLarge) }
         return true
     }
 
     /// Pauses reading from a client whose input is piling up, and resumes when it has drained.
-    func holdClient() {
+    func applyBackpressure() {
         let reads = wantsMore
         guard reads != isReadingClient, let context else { return }
         isReadingClient = reads
@@ -286,14 +278,14 @@ final class ProxySession: ChannelInboundHandler, FlushOwner, @unchecked Sendable
     private var wantsMore: Bool {
         if takesCommands { return true }
         // Read a large command no faster than the database accepts it.
-        if streaming != nil, let answering, !answering.isWritable { return false }
+        if streaming != nil, let activeBackend, !activeBackend.isWritable { return false }
         return input.readableBytes < Self.inputBytesMax
     }
 
     func write(_ bytes: ByteBuffer) { context?.write(wrapOutboundOut(bytes), promise: nil) }
     func flush() { context?.flush() }
 
-    func flushOwed() { if owesFlush { flush() } }
+    func flushIfPending() { if hasPendingFlush { flush() } }
 
     func answer(_ payload: ByteBuffer, sequence: UInt8 = 1) {
         write(payload.framed(sequence: sequence))
@@ -308,7 +300,7 @@ final class ProxySession: ChannelInboundHandler, FlushOwner, @unchecked Sendable
         return payload
     }
 
-    func answer(_ reply: SessionMachine.Reply, sequence: UInt8 = 1) {
+    func answer(_ reply: SessionStateMachine.Reply, sequence: UInt8 = 1) {
         switch reply {
         case .nothing: break
         case .ok: answer(okPayload, sequence: sequence)
@@ -327,23 +319,24 @@ final class ProxySession: ChannelInboundHandler, FlushOwner, @unchecked Sendable
     func close() {
         guard machine.phase != .closed else { return }
         // Only an idle session's connections can be pooled; others may still receive responses.
-        let leavesInOrder =
-            machine.phase == .ready && machine.current == nil && answering == nil && streaming == nil && !isKilled
+        let closesCleanly =
+            machine.phase == .ready && machine.current == nil && activeBackend == nil && streaming == nil && !isKilled
         machine.phase = .closed
-        for place in [Place.leader, .replica] {
-            guard let backend = connection(place) else { continue }
-            let isReusable = leavesInOrder && secret != .relayed && machine[place]?.settings.multiStatements == nil
-            if isReusable { worker.release(backend) } else { backend.close(isBusy: backend === answering) }
+        for role in [BackendRole.leader, .replica] {
+            guard let backend = connection(role) else { continue }
+            let isReusable = closesCleanly && login.secret != .relayed && machine[role]?.settings.multiStatements == nil
+            if isReusable { worker.release(backend) } else { backend.close(isBusy: backend === activeBackend) }
         }
-        (leader, replica, answering) = (nil, nil, nil)
-        (machine.current, machine.statements) = (nil, [:])
-        loginDeadline?.cancel()
+        (leader, replica, activeBackend) = (nil, nil, nil)
+        machine.current = nil
+        machine.statements.removeAll()
+        timers.loginDeadline?.cancel()
         stopWaiting()
-        killing?.connection.close()
-        killing = nil
+        pendingKill?.connection.close()
+        pendingKill = nil
         input = ByteBuffer()
         worker.closed(self)
-        flushOwed()
+        flushIfPending()
         context?.close(promise: nil)
     }
 }

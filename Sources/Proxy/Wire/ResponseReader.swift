@@ -25,7 +25,7 @@ struct ResponseReader {
         case status(StatusPacket, payload: Range<Int>, isLast: Bool)
         case error(payload: Range<Int>)
         /// The start of a result set whose column definitions are omitted, because the server assumes that the client
-        /// has cached them. Only reported with ``ResponseReader/tellsOmissions``.
+        /// has cached them. Only reported with ``ResponseReader/reportsOmittedColumns``.
         case withoutDefinitions(payload: Range<Int>)
         case prepared(statementID: UInt32, payload: Range<Int>, isLast: Bool)
         /// LOAD DATA LOCAL: the server wants the file; its OK or ERR follows.
@@ -59,12 +59,12 @@ struct ResponseReader {
     /// Whether the next packet continues the one before (its length was the maximum).
     private var continues = false
     private let digestsColumns: Bool
-    private var digest = ColumnsDigest()
+    private var digest = ColumnDefinitionsDigest()
     /// Whether the current packet is a column definition that goes into the digest.
     private var isDigested = false
     /// The digest of the latest column definitions; nil if there were none, or no digest was requested.
-    private(set) var columns: ColumnsDigest?
-    var tellsOmissions = false
+    private(set) var columns: ColumnDefinitionsDigest?
+    var reportsOmittedColumns = false
 
     /// - Parameter digestsColumns: Whether to hash the column definitions into ``columns``.
     init(_ shape: ResponseShape, capabilities: Capabilities, digestsColumns: Bool = false) {
@@ -215,23 +215,23 @@ struct ResponseReader {
             var reader = ByteReader(payload)
             // A SELECT without a table can have more than 65,535 columns.
             guard let count = reader.lengthEncoded(), count > 0 else {
-                return .broken("a column count")
+                return .broken("an invalid column count")
             }
             // With cached metadata a byte says whether the definitions follow.
             guard cachesMetadata, reader.byte() == 0 else {
-                digest = ColumnsDigest()
+                digest = ColumnDefinitionsDigest()
                 phase = .columns(left: count, hasRows: true)
                 return nil
             }
             phase = deprecatesEOF ? .rows : .columnsEnd(hasRows: true)
-            return tellsOmissions ? .withoutDefinitions(payload: range) : nil
+            return reportsOmittedColumns ? .withoutDefinitions(payload: range) : nil
         }
     }
 
     private mutating func columnsEnd(
         _ payload: UnsafeRawBufferPointer, _ range: Range<Int>, hasRows: Bool
     ) -> Event? {
-        guard let status = StatusPacket(payload) else { return .broken("the end of columns") }
+        guard let status = StatusPacket(payload) else { return .broken("an invalid EOF packet after the columns") }
         // With a cursor, the rows are fetched later. Loops in a stored procedure also set the cursor flag, but more
         // results follow there.
         let isLast = !hasRows || (status.flags.contains(.cursorExists) && !status.flags.contains(.moreResults))
@@ -240,7 +240,7 @@ struct ResponseReader {
     }
 
     private mutating func finish(_ payload: UnsafeRawBufferPointer, _ range: Range<Int>) -> Event? {
-        guard let status = StatusPacket(payload) else { return .broken("an OK packet") }
+        guard let status = StatusPacket(payload) else { return .broken("an invalid OK packet") }
         let isLast = !status.flags.contains(.moreResults)
         phase = isLast ? .ended : .head
         return .status(status, payload: range, isLast: isLast)
@@ -250,12 +250,34 @@ struct ResponseReader {
         var reader = ByteReader(payload)
         guard reader.byte() == 0, let id = reader.integer(bytes: 4), let columns = reader.integer(bytes: 2),
             let parameters = reader.integer(bytes: 2)
-        else { return .broken("the answer to a prepare") }
+        else { return .broken("an invalid COM_STMT_PREPARE response") }
         if parameters > 0 {
             phase = .parameters(left: Int(parameters), columns: Int(columns))
         } else {
             phase = columns > 0 ? .columns(left: columns, hasRows: false) : .ended
         }
         return .prepared(statementID: UInt32(id), payload: range, isLast: phase == .ended)
+    }
+}
+
+/// A fingerprint of column definitions: the 64-bit FNV-1a hash of their packets' payloads, computed incrementally.
+/// (draft-eastlake-fnv, "The FNV Non-Cryptographic Hash Algorithm".)
+struct ColumnDefinitionsDigest: Equatable {
+    private var value: UInt64 = 0xCBF2_9CE4_8422_2325
+
+    init() {}
+
+    /// - Parameter packets: Complete column definition packets, with headers.
+    init(packets: ByteBuffer) {
+        var rest = packets
+        while let header = rest.readInteger(endianness: .little, as: UInt32.self),
+            let payload = rest.readSlice(length: Int(header & 0xFF_FFFF))
+        {
+            payload.withUnsafeReadableBytes { add($0) }
+        }
+    }
+
+    mutating func add(_ bytes: UnsafeRawBufferPointer) {
+        for byte in bytes { value = (value ^ UInt64(byte)) &* 0x100_0000_01B3 }
     }
 }

@@ -46,8 +46,8 @@ struct StatusPacket: Equatable {
 }
 
 extension StatusPacket {
-    /// Whether the statement may have changed rows. Many drivers ask for the number of rows that an UPDATE has matched, and only its
-    /// message says that none of them changed.
+    /// Whether the statement may have changed rows. Many drivers ask for the number of rows that an UPDATE has matched,
+    /// and only its message says that none of them changed.
     func hasChangedRows(_ payload: UnsafeRawBufferPointer) -> Bool {
         guard affectedRows > 0, let messageStart else { return affectedRows > 0 }
         var reader = ByteReader(UnsafeRawBufferPointer(rebasing: payload[messageStart...]))
@@ -55,5 +55,102 @@ extension StatusPacket {
         // With CLIENT_FOUND_ROWS, an upsert counts an unchanged row as one affected row and one duplicate.
         return !message.hasPrefix("Rows matched: \(affectedRows)  Changed: 0 ")
             && !message.hasPrefix("Records: \(affectedRows)  Duplicates: \(affectedRows) ")
+    }
+}
+
+/// One entry of an OK packet's session state (`session_track_…`).
+enum SessionChange: Equatable {
+    case systemVariable(name: String, value: String)
+    case schema(String)
+    /// The session changed in a way that no other entry describes, such as a user variable or a temporary table.
+    case state
+    /// An entry that the proxy skips: transaction characteristics, transaction state or MySQL's GTIDs.
+    case other(type: UInt8)
+
+    /// Calls `body` with each session state entry and its byte range, in order. Stops at a malformed entry.
+    static func read(_ bytes: UnsafeRawBufferPointer, _ body: (SessionChange, Range<Int>) -> Void) {
+        var reader = ByteReader(bytes)
+        while reader.left > 0 {
+            let start = reader.position
+            guard let type = reader.byte(), let range = reader.lengthEncodedRange() else { return }
+            let whole = start..<reader.position
+            var entry = ByteReader(UnsafeRawBufferPointer(rebasing: bytes[range]))
+            switch type {
+            case 0:
+                // One entry may hold several name-value pairs.
+                while entry.left > 0 {
+                    guard let name = entry.lengthEncodedText(), let value = entry.lengthEncodedText() else { break }
+                    body(.systemVariable(name: name, value: value), whole)
+                }
+            case 1: if let name = entry.lengthEncodedText() { body(.schema(name), whole) }
+            case 2: body(.state, whole)
+            default: body(.other(type: type), whole)
+            }
+        }
+    }
+}
+
+/// The client's own `session_track_…` settings. The proxy tracks everything, and filters the reports down to these.
+struct ClientSessionTracking: Equatable {
+    /// The tracked system variables, in lower case; nil for all (`*`).
+    var variables: Set<String>? = Self.defaults
+    var schema = true
+    var state = false
+    var transaction = false
+    /// Whether the client set CLIENT_SESSION_TRACK. Without it, no changes are forwarded.
+    var isEnabled: Bool
+
+    static let defaults: Set<String> = [
+        "autocommit", "character_set_client", "character_set_connection", "character_set_results", "time_zone",
+    ]
+
+    /// Parses the client's tracking settings from the result of ``SessionSetupStep/Purpose/readTracking``.
+    mutating func read(_ text: String) {
+        let marks = text.utf8.prefix(3).map { $0 == UInt8(ascii: "1") }
+        guard marks.count == 3 else { return }
+        (schema, state, transaction) = (marks[0], marks[1], marks[2])
+        let list = text.dropFirst(3)
+        variables = list == "*" ? nil : Set(list.split(separator: ",").map { $0.lowercased().filter { $0 != " " } })
+    }
+
+    /// Rewrites an OK packet's payload to keep only the session state entries that the client tracks.
+    func filtered(_ payload: UnsafeRawBufferPointer, _ status: StatusPacket) -> ByteBuffer {
+        guard let changes = status.changes, let messageStart = status.messageStart else {
+            return ByteBuffer(bytes: payload)
+        }
+        var kept = ByteBuffer()
+        if isEnabled {
+            SessionChange.read(UnsafeRawBufferPointer(rebasing: payload[changes])) { change, range in
+                let entry = payload[(changes.lowerBound + range.lowerBound)..<(changes.lowerBound + range.upperBound)]
+                let isWanted =
+                    switch change {
+                    case .systemVariable(let name, _): variables?.contains(name) ?? true
+                    case .schema: schema
+                    case .state: state
+                    case .other: transaction
+                    }
+                if isWanted { kept.writeBytes(entry) }
+            }
+        }
+        var packet = ByteBuffer()
+        var head = ByteReader(UnsafeRawBufferPointer(rebasing: payload[messageStart...]))
+        let message = head.lengthEncodedRange().map {
+            payload[(messageStart + $0.lowerBound)..<(messageStart + $0.upperBound)]
+        }
+        var flags = status.flags
+        if kept.readableBytes == 0 { flags.remove(.sessionStateChanged) }
+        packet.writeInteger(payload[0])
+        packet.writeLengthEncodedInteger(status.affectedRows)
+        packet.writeLengthEncodedInteger(status.lastInsertID)
+        packet.writeInteger(flags.rawValue, endianness: .little)
+        packet.writeInteger(status.warnings, endianness: .little)
+        if (message?.isEmpty ?? true), kept.readableBytes == 0 { return packet }
+        packet.writeLengthEncodedInteger(UInt64(message?.count ?? 0))
+        if let message { packet.writeBytes(message) }
+        if kept.readableBytes > 0 {
+            packet.writeLengthEncodedInteger(UInt64(kept.readableBytes))
+            packet.writeBuffer(&kept)
+        }
+        return packet
     }
 }

@@ -41,9 +41,9 @@ import Testing
     @Test func aBatchHasAllRowsInOrderAndTheLastGTID() throws {
         let parts = [insert(1, rowFlags: 5), insert(2, statement: "SAVEPOINT `a`"), insert(4, rows: 3, rowFlags: 3)]
         let sent = batch(parts)
-        let joined = try #require(RowTransaction(sent[0]))
+        let joined = try #require(RowOnlyTransaction(sent[0]))
         #expect(sent.count == 1 && joined.gtid.sequence == 4 && joined.rowCount == 5)
-        let changes = parts.compactMap { RowTransaction($0) }.flatMap { Array(buffer: $0.changes) }
+        let changes = parts.compactMap { RowOnlyTransaction($0) }.flatMap { Array(buffer: $0.changes) }
         #expect(Array(buffer: joined.changes) == changes)
     }
 
@@ -61,7 +61,7 @@ import Testing
 
     @Test func batchesStayBelowTheWriteSetLimits() {
         let transactions = (1...20).map { insert($0, rows: 2) }
-        #expect(batch(transactions, rowsMax: 20).map { RowTransaction($0)?.rowCount } == [10, 10, 10, 10])
+        #expect(batch(transactions, rowsMax: 20).map { RowOnlyTransaction($0)?.rowCount } == [10, 10, 10, 10])
         #expect(batch(transactions, bytesMax: 8_192).allSatisfy { $0.readableBytes <= 1_024 })
     }
 
@@ -78,8 +78,8 @@ import Testing
             let index = Int.random(in: 0..<damaged.readableBytes, using: &random)
             damaged.setInteger(UInt8.random(in: 0...255, using: &random), at: index)
             let sent = batch([insert(1), damaged])
-            let rows = RowTransaction(damaged).map { $0.rowCount + 1 }
-            #expect(sent == [insert(1), damaged] || RowTransaction(sent[0])?.rowCount == rows, "seed \(seed)")
+            let rows = RowOnlyTransaction(damaged).map { $0.rowCount + 1 }
+            #expect(sent == [insert(1), damaged] || RowOnlyTransaction(sent[0])?.rowCount == rows, "seed \(seed)")
         }
     }
 }

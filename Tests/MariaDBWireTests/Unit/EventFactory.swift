@@ -82,9 +82,9 @@ enum EventFactory {
     }
 }
 
-extension DumpStream {
-    static func make(semiSync: Bool = true, fragmentBytesMax: Int = 1 << 20) -> DumpStream {
-        DumpStream(semiSync: semiSync, fragmentBytesMax: fragmentBytesMax, allocator: ByteBufferAllocator())
+extension BinlogDumpDecoder {
+    static func make(semiSync: Bool = true, fragmentBytesMax: Int = 1 << 20) -> BinlogDumpDecoder {
+        BinlogDumpDecoder(semiSync: semiSync, fragmentBytesMax: fragmentBytesMax, allocator: ByteBufferAllocator())
     }
 
     /// Feeds `bytes` in pieces of at most `pieceBytes`, taking what is complete after each.

@@ -23,7 +23,7 @@ import Testing
         #expect(Array(buffer: out.readSlice(length: 5)!) == [UInt8(event.readableBytes + 1), 0, 0, 1, 0])
     }
 
-    /// What it makes of any pieces, ``DumpStream`` reads back.
+    /// What it makes of any pieces, ``BinlogDumpDecoder`` reads back.
     @Test(arguments: [1, 7, 19, 20, 333, 100_000]) func anyCutGivesTheSamePackets(_ pieceBytes: Int) throws {
         let transactions = (1...9).map { Make.transaction("0-1-\($0)", rowBytes: $0 * $0 * 100) }
         var whole = EventPacketizer(semiSync: true, sequence: 1)
@@ -39,7 +39,7 @@ import Testing
         #expect(out == expected)
         #expect(packetizer.isAtBoundary)
 
-        var stream = DumpStream.make()
+        var stream = BinlogDumpDecoder.make()
         let captured = try stream.feed(out, pieceBytes: 500)
         #expect(captured.map(\.events) == transactions)
     }
@@ -56,7 +56,7 @@ import Testing
         while let piece = rest.readSlice(length: min(1 << 20, rest.readableBytes)), piece.readableBytes > 0 {
             try packetizer.write(piece, to: &out)
         }
-        var stream = DumpStream.make(semiSync: semiSync)
+        var stream = BinlogDumpDecoder.make(semiSync: semiSync)
         let captured = try stream.feed(out, pieceBytes: 1 << 19)
         #expect(Make.concatenated(captured.map(\.events)) == transaction)
         var decoder = PacketDecoder(payloadBytesMax: 1 << 28)

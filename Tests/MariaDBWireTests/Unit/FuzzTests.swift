@@ -27,12 +27,12 @@ import Testing
     }
 
     private func feed(_ bytes: [UInt8], _ random: inout SplitMix64) {
-        var stream = DumpStream.make(semiSync: Bool.random(using: &random), fragmentBytesMax: 2048)
+        var stream = BinlogDumpDecoder.make(semiSync: Bool.random(using: &random), fragmentBytesMax: 2048)
         var rest = bytes[...]
         while !rest.isEmpty {
             let count = Int.random(in: 1...700, using: &random)
             do throws(BinlogSourceError) { try stream.receive(ByteBuffer(bytes: rest.prefix(count))) } catch { return }
-            #expect(stream.heldBytes <= DumpStream.controlBytesMax + 2048 + 700)
+            #expect(stream.heldBytes <= BinlogDumpDecoder.controlBytesMax + 2048 + 700)
             for captured in stream.take(now: .uptimeNanoseconds(0)) { #expect(captured.events.readableBytes <= 2048) }
             rest = rest.dropFirst(count)
         }
@@ -83,12 +83,12 @@ import Testing
             let payload = ByteBuffer(bytes: bytes)
             var client = ClientLogin(Credentials(user: "u", password: "p"))
             var server = ServerLogin(Credentials(user: "u"), serverVersion: "10.11.19", connectionID: 1)
-            var reader = QueryAnswerReader()
-            var handshake = DumpHandshake(
+            var reader = QueryResponseReader()
+            var handshake = BinlogDumpHandshake(
                 .init(
                     address: .unix(path: ""), credentials: Credentials(user: "u"), serverID: 1, start: GTIDPosition(),
                     semiSync: true, gtidStrictMode: true, heartbeat: .seconds(1), logger: Logger(label: "fuzz")))
-            var commands = ReplicaCommands(serverID: 3)
+            var commands = ReplicaCommandResponder(serverID: 3)
             for _ in 0..<3 {
                 tolerate { try client.receive(Packet(sequence: 0, payload: payload)) }
                 tolerate { try server.receive(payload) }
@@ -117,7 +117,7 @@ import Testing
                 do throws(WireError) { try packetizer.write(piece, to: &out) } catch { break }
             }
             #expect(out.readableBytes <= bytes.count * 2 + 64)
-            _ = FormatDescription(body: ByteBuffer(bytes: bytes))
+            _ = FormatDescriptionEvent(body: ByteBuffer(bytes: bytes))
         }
     }
 

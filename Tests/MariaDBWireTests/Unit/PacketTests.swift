@@ -77,8 +77,8 @@ import Testing
         let set = TextResultSet(columns: ["a", "b"], rows: [["1", nil], ["", "x"], [nil, nil]])
         var payloads: [ByteBuffer] = []
         payloads += set.payloads
-        var reader = QueryAnswerReader()
-        var answer: QueryAnswerReader.Answer?
+        var reader = QueryResponseReader()
+        var answer: QueryResponseReader.Answer?
         for payload in payloads {
             #expect(answer == nil)
             answer = try reader.receive(payload)

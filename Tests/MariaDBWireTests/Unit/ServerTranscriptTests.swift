@@ -93,7 +93,7 @@ import Testing
         session.send(events: transaction)
         session.send(events: Make.transaction("0-1-8"))
         session.flush()
-        var stream = DumpStream.make(semiSync: semiSync)
+        var stream = BinlogDumpDecoder.make(semiSync: semiSync)
         let captured = try stream.feed(replica.sent(), pieceBytes: 100)
         #expect(stream.file == "wolfscale.000001")
         #expect(captured.map(\.events) == [transaction, Make.transaction("0-1-8")])
@@ -115,7 +115,7 @@ import Testing
         let replica = try connect(to: server, loop: loop)
         try start(replica)
         let session = try #require(delegate.sessions.first)
-        var stream = DumpStream.make()
+        var stream = BinlogDumpDecoder.make()
         _ = try stream.feed(replica.sent(), pieceBytes: 1000)
 
         loop.advanceTime(by: .milliseconds(999))

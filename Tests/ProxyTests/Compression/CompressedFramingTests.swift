@@ -7,7 +7,7 @@ import Testing
 @testable import Proxy
 
 @Suite("Frames of the compressed protocol") struct CompressedFramingTests {
-    private let tools = CompressionTools()
+    private let tools = ZlibStreamPool()
 
     private func frame(_ plain: [UInt8], number: UInt8 = 0) -> [UInt8] {
         CompressingClient.compressed(plain, number: number)
@@ -18,7 +18,7 @@ import Testing
         _ bytes: [UInt8], pieceBytes: Int = .max, partBytesMax: Int = 1 << 16, limit: Int = .max
     ) throws(CompressionError) -> [UInt8] {
         var decoder = CompressedFrameDecoder(tools: tools)
-        var numbers = FrameNumbers()
+        var numbers = FrameSequenceNumbers()
         var held = ByteBuffer()
         var plain: [UInt8] = []
         var rest = bytes[...]
@@ -74,7 +74,7 @@ import Testing
     /// What an encoder makes of packets that come in pieces of that size.
     private func encode(_ packets: [[UInt8]], pieceBytes: Int, flushes: Bool) -> [[UInt8]] {
         var encoder = CompressedFrameEncoder(tools: tools)
-        var numbers = FrameNumbers()
+        var numbers = FrameSequenceNumbers()
         var frames: [[UInt8]] = []
         var rest = whole(packets)[...]
         while !rest.isEmpty {
@@ -188,7 +188,7 @@ import Testing
     }
 
     @Test func numbersAreChecked() throws {
-        var numbers = FrameNumbers()
+        var numbers = FrameSequenceNumbers()
         try numbers.received(0)
         try numbers.received(1)
         numbers.commandBegins()
@@ -203,7 +203,7 @@ import Testing
     }
 
     @Test func anAnswerIsNumberedFromItsOwnCommand() throws {
-        var numbers = FrameNumbers()
+        var numbers = FrameSequenceNumbers()
         try numbers.received(0)
         numbers.commandBegins()
         #expect(numbers.takeNext() == 1)
@@ -224,7 +224,7 @@ import Testing
         let count = PacketFraming.payloadBytesMax
         let large = [0xFF, 0xFF, 0xFF, 0] + [UInt8](repeating: 9, count: count)
         var input = ByteBuffer(bytes: large + large + [1, 0, 0, 0, 9, 5])
-        var counter = FrameCounter(until: .shortPacket, numbersFrom: 0)
+        var counter = PacketStreamScanner(until: .shortPacket, numbersFrom: 0)
         var taken = ByteBuffer()
         while !counter.isEnded {
             var piece = input.readSlice(length: min(1 << 20, input.readableBytes)) ?? ByteBuffer()

@@ -8,9 +8,9 @@ import NIOCore
 final class CompressingClient {
     let raw: RawClient
     private(set) var wireBytes = 0
-    private let tools = CompressionTools()
+    private let tools = ZlibStreamPool()
     private var decoder: CompressedFrameDecoder
-    private var numbers = FrameNumbers()
+    private var numbers = FrameSequenceNumbers()
     private var received = ByteBuffer()
     private var plain = ByteBuffer()
 
@@ -76,7 +76,7 @@ final class CompressingClient {
             return try decoder.next(from: &received, numbers: &numbers, plainBytesMax: 1 << 16)
         } catch  where error == .outOfOrder(1) {
             (decoder, received) = before
-            numbers = FrameNumbers()
+            numbers = FrameSequenceNumbers()
             return try decoder.next(from: &received, numbers: &numbers, plainBytesMax: 1 << 16)
         }
     }

@@ -106,7 +106,7 @@ final class ProxyWorld {
         let dialler = SimulatedDialler()
         worker = ProxyWorker(
             eventLoop: loop, configuration: configuration, accounts: accounts, dialler: dialler,
-            shared: ProxyShared(number: 1, connectionsMax: 1_000),
+            shared: ProxySharedState(number: 1, connectionsMax: 1_000),
             logger: Logger(label: "simulation") { _ in SwiftLogNoOpLogHandler() })
         dialler.world = self
     }

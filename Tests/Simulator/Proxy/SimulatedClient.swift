@@ -18,7 +18,7 @@ final class SimulatedClient {
         case prepared(UInt32)
     }
 
-    private struct Request {
+    struct Request {
         var command: UInt8
         /// As the server without faults is asked; for COM_STMT_PREPARE the text with its marks.
         var sql: String
@@ -26,13 +26,13 @@ final class SimulatedClient {
         var mustSee: ConfirmedWrite?
     }
 
-    private struct Prepared {
+    struct Prepared {
         var id: UInt32
         var text: String
         var hasSentTypes = false
     }
 
-    private let world: ProxyWorld
+    let world: ProxyWorld
     private let number: Int
     private var channel: EmbeddedChannel?
     private var input = ByteBuffer()
@@ -43,12 +43,12 @@ final class SimulatedClient {
     private var packets: [ByteBuffer] = []
     private var request: Request?
     private var sentAt = NIODeadline.uptimeNanoseconds(0)
-    private var reference: ModelSession
-    private var firstKey = 0
-    private var prepared: [Prepared] = []
+    private(set) var reference: ModelSession
+    private(set) var firstKey = 0
+    var prepared: [Prepared] = []
     private var connectedAt = NIODeadline.uptimeNanoseconds(0)
     private var history: [String] = []
-    private var hasUntoldState = false
+    private var hasUntrackedState = false
     /// Something applies to the next transaction only.
     private var awaitsTransaction = false
 
@@ -71,7 +71,7 @@ final class SimulatedClient {
         world.cluster.lastNumber += 1
         firstKey = world.cluster.lastNumber * 10
         (packets, input, isLoggedIn, request, prepared, history) = ([], ByteBuffer(), false, nil, [], [])
-        (hasUntoldState, awaitsTransaction) = (false, false)
+        (hasUntrackedState, awaitsTransaction) = (false, false)
         connectedAt = world.loop.now
         reference = Self.makeReference(schema: world.below(2) == 0 ? "a" : nil)
         capabilities = [
@@ -115,7 +115,7 @@ final class SimulatedClient {
     private var hasNothingToLose: Bool {
         (request == nil || request?.command == Command.prepare) && reference.transaction == nil
             && reference.isAutocommit && reference.temporaryTables.isEmpty
-            && !hasUntoldState && !awaitsTransaction
+            && !hasUntrackedState && !awaitsTransaction
     }
 
     func checkPatience() {
@@ -132,7 +132,7 @@ final class SimulatedClient {
             "client \(number), \(world.loop.now.uptimeNanoseconds / 1_000_000) ms: \(text)\n    \(story)")
     }
 
-    private func send(_ payload: ByteBuffer, sequence: UInt8 = 0) {
+    func send(_ payload: ByteBuffer, sequence: UInt8 = 0) {
         var bytes = ByteBuffer()
         bytes.writePacket(payload, sequence: sequence)
         guard let channel else { return }
@@ -170,9 +170,9 @@ final class SimulatedClient {
         }
     }
 
-    // MARK: What it asks
+    // MARK: Requests
 
-    private func think() {
+    func think() {
         guard !isStopped else { return }
         let channel = channel
         world.after(.microseconds(Int64(world.below(world.below(20) == 0 ? 400_000 : 1_500)))) { [weak self] in
@@ -181,29 +181,7 @@ final class SimulatedClient {
         }
     }
 
-    private func ask() {
-        if reference.isNextReadOnly {
-            return send(Request(command: Command.query, sql: "BEGIN"), ByteBuffer(string: "BEGIN"))
-        }
-        switch world.below(40) {
-        case 0: send(Request(command: Command.ping, sql: ""), ByteBuffer())
-        case 1 where world.below(4) == 0: send(Request(command: Command.resetConnection, sql: ""), ByteBuffer())
-        case 2: send(Request(command: Command.initDatabase, sql: "USE b"), ByteBuffer(string: "b"))
-        case 3, 4, 5:
-            if prepared.count < 3 { return prepare() }
-            execute()
-        case 6, 7, 8: if prepared.isEmpty { prepare() } else { execute() }
-        case 9..<12 where reference.transaction == nil:
-            guard let write = world.lastConfirmed else { return think() }
-            let sql = "SELECT v FROM kv WHERE k=\(write.key)"
-            send(Request(command: Command.query, sql: sql, mustSee: write), ByteBuffer(string: sql))
-        default:
-            let sql = statement()
-            send(Request(command: Command.query, sql: sql), ByteBuffer(string: sql))
-        }
-    }
-
-    private func send(_ request: Request, _ body: ByteBuffer) {
+    func send(_ request: Request, _ body: ByteBuffer) {
         self.request = request
         history.append("\(world.loop.now.uptimeNanoseconds / 1_000_000) ms: \(request.command) \(request.sql)")
         var payload = ByteBuffer(bytes: [request.command])
@@ -211,82 +189,7 @@ final class SimulatedClient {
         send(payload)
     }
 
-    private var key: Int { firstKey + world.below(6) }
-
-    private func newValue() -> Int {
-        world.cluster.lastNumber += 1
-        return world.cluster.lastNumber
-    }
-
-    private func statement() -> String {
-        if reference.transaction != nil, world.below(4) == 0 { return world.below(3) == 0 ? "ROLLBACK" : "COMMIT" }
-        switch world.below(47) {
-        case 0..<14: return "SELECT v FROM kv WHERE k=\(key)"
-        case 14..<22: return "REPLACE INTO kv VALUES (\(key), \(newValue()))"
-        case 22: return "INSERT INTO seq VALUES (NULL)"
-        case 23: return "SELECT LAST_INSERT_ID()"
-        case 24: return world.below(3) == 0 ? "SET @x=\(world.below(100))" : "SELECT @@wait_timeout"
-        case 25: return world.below(3) == 0 ? "SELECT @x" : "SELECT @@lock_wait_timeout"
-        case 26: return "SET SESSION wait_timeout=\(100 + world.below(100))"
-        case 27: return "SET sql_mode='\(world.below(2) == 0 ? "ANSI" : "TRADITIONAL")'"
-        case 28: return "SELECT @@sql_mode"
-        case 29: return world.below(4) == 0 ? "SET @@lock_wait_timeout=\(world.below(50))" : "SELECT DATABASE()"
-        case 30: return "USE \(world.below(2) == 0 ? "a" : "b")"
-        case 31:
-            guard world.below(5) == 0 else { return "SELECT DATABASE()" }
-            return "CREATE TEMPORARY TABLE tmp\(world.below(2)) (a INT)"
-        case 32: return "SELECT COUNT(*) FROM tmp\(world.below(2))"
-        case 33: return "DROP TEMPORARY TABLE tmp\(world.below(2))"
-        case 34: return "SELECT v FROM counted WHERE k=\(key)"
-        case 39, 40: return "SELECT \"\(world.below(2) == 0 ? "mode" : "wait")\" FROM kv WHERE k=1"
-        case 41: return "SET STATEMENT lock_wait_timeout=\(world.below(50)) FOR SELECT v FROM kv WHERE k=\(key)"
-        case 42:
-            return
-                "SET STATEMENT lock_wait_timeout=\(world.below(50)) FOR REPLACE INTO kv VALUES (\(key), \(newValue()))"
-        case 43 where world.below(3) == 0:
-            return "SET session_track_system_variables='autocommit',sql_mode='ORDINARY\(world.below(5))'"
-        case 44 where world.below(6) == 0 && !reference.isInReadOnlyTransaction: return "CALL make tmp\(world.below(2))"
-        case 46: return "SET tx_isolation='\(world.below(3) == 0 ? "REPEATABLE-READ" : "READ-COMMITTED")'"
-        case 45 where !reference.isInReadOnlyTransaction:
-            return "CALL \(world.below(3) == 0 ? "change" : "fail") \(world.below(50))"
-        case 35: return "NONSENSE"
-        case 36:
-            return world.below(3) == 0 && !reference.isInReadOnlyTransaction ? "SET autocommit=0" : "SET autocommit=1"
-        case 37: return "START TRANSACTION READ ONLY"
-        case 38 where reference.isAutocommit && reference.transaction == nil: return "SET TRANSACTION READ ONLY"
-        default: return "BEGIN"
-        }
-    }
-
-    private func prepare() {
-        let text = world.below(2) == 0 ? "SELECT v FROM kv WHERE k=?" : "REPLACE INTO kv VALUES (?, ?)"
-        send(Request(command: Command.prepare, sql: text), ByteBuffer(string: text))
-    }
-
-    private func execute() {
-        let index = world.below(prepared.count)
-        var body = ByteBuffer()
-        body.writeInteger(prepared[index].id, endianness: .little)
-        if world.below(10) == 0 {
-            prepared.remove(at: index)
-            var payload = ByteBuffer(bytes: [Command.closeStatement])
-            payload.writeImmutableBuffer(body)
-            send(payload)
-            return think()
-        }
-        let isRead = prepared[index].text.hasPrefix("SELECT")
-        let values = isRead ? [key] : [key, newValue()]
-        body.writeBytes([0, 1, 0, 0, 0, 0])
-        body.writeInteger(UInt8(prepared[index].hasSentTypes ? 0 : 1))
-        if !prepared[index].hasSentTypes { for _ in values { body.writeBytes([8, 0]) } }
-        for value in values { body.writeInteger(Int64(value), endianness: .little) }
-        prepared[index].hasSentTypes = true
-        let sql =
-            isRead ? "SELECT v FROM kv WHERE k=\(values[0])" : "REPLACE INTO kv VALUES (\(values[0]), \(values[1]))"
-        send(Request(command: Command.execute, sql: sql, isBinary: true), body)
-    }
-
-    // MARK: What it is answered
+    // MARK: Responses
 
     private func take(_ payload: ByteBuffer) throws(WireError) {
         guard request != nil else {
@@ -348,7 +251,7 @@ final class SimulatedClient {
         world.counts.statements += 1
         if world.hasChanged(since: connectedAt) { world.counts.survived += 1 }
         if request.sql.contains(" TEMPORARY ") || Self.untold.contains(where: request.sql.hasPrefix) {
-            hasUntoldState = true
+            hasUntrackedState = true
         }
         switch answer {
         case .prepared(let id): prepared.append(Prepared(id: id, text: request.sql))
@@ -363,7 +266,7 @@ final class SimulatedClient {
 
     private func refused(_ request: Request) {
         reference.hasFailed = true
-        if request.command == Command.resetConnection { hasUntoldState = true }
+        if request.command == Command.resetConnection { hasUntrackedState = true }
         // One that is read at a replica has ended there.
         let endsTransaction = request.command == Command.resetConnection || request.sql == "BEGIN"
         if reference.isInReadOnlyTransaction, endsTransaction { _ = reference.execute("ROLLBACK") }
@@ -384,11 +287,11 @@ final class SimulatedClient {
     private func compare(_ answer: ModelSession.Answer, with request: Request) {
         if request.command == Command.resetConnection {
             reference = ModelSession(at: reference.server, schema: reference.schema)
-            (prepared, hasUntoldState, awaitsTransaction) = ([], false, false)
+            (prepared, hasUntrackedState, awaitsTransaction) = ([], false, false)
             return
         }
         guard !request.sql.isEmpty else { return }
-        // MariaDB still refuses the next write after this (``SessionMachine/told(_:)``).
+        // MariaDB still refuses the next write after this (``SessionStateMachine/applyStatus(_:)``).
         let endsReadOnly = reference.isInReadOnlyTransaction && request.sql.hasPrefix("SET autocommit=1")
         let wanted = reference.execute(request.sql)
         reference.endStatement()

@@ -7,7 +7,7 @@ public final class EventJoiner {
     private var streams: ByteBuffer
     /// The unread part of the stream of ANNOTATE_ROWS statement texts.
     private var texts = 0..<0
-    private var tables: [RestoredTable] = []
+    private var tables: [ColumnarTableDecoder] = []
 
     /// - Parameter streams: The concatenated chunks of ``EventSplitter/streams()``.
     /// - Returns: Nil if they are malformed.
@@ -27,7 +27,7 @@ public final class EventJoiner {
         output.writeWithUnsafeMutableBytes(minimumWritableBytes: length) { space in
             input.withUnsafeReadableBytes { skeleton in
                 streams.withUnsafeReadableBytes { streams in
-                    var run = RunRestoring(
+                    var run = DecodedEventWriter(
                         skeleton: ByteReader(skeleton), streams: streams,
                         output: UnsafeMutableRawBufferPointer(rebasing: space[..<length]))
                     isRight = restore(&run)
@@ -52,9 +52,9 @@ public final class EventJoiner {
         self.texts = texts
         var columns = 0
         for _ in 0..<count {
-            guard let table = RestoredTable(directory: &directory, streams: &streams) else { return nil }
+            guard let table = ColumnarTableDecoder(directory: &directory, streams: &streams) else { return nil }
             columns += max(1, table.layout.columns.count)
-            guard columns <= EventColumns.columnsMax + RowLayout.columnsMax else { return nil }
+            guard columns <= ColumnarFormat.columnsMax + RowLayout.columnsMax else { return nil }
             tables.append(table)
         }
         return streams.position == directory.left ? directory.position : nil
@@ -62,7 +62,7 @@ public final class EventJoiner {
 
     // MARK: Events
 
-    private func restore(_ run: inout RunRestoring) -> Bool {
+    private func restore(_ run: inout DecodedEventWriter) -> Bool {
         while run.left > 0 {
             guard var header = run.header() else { return false }
             end = end &+ header.length &+ header.logPosition
@@ -74,7 +74,7 @@ public final class EventJoiner {
         return true
     }
 
-    private func content(_ type: BinlogEventType, _ run: inout RunRestoring) -> Bool {
+    private func content(_ type: BinlogEventType, _ run: inout DecodedEventWriter) -> Bool {
         switch type {
         case .annotateRows:
             guard run.contentBytes <= texts.count else { return false }
@@ -83,18 +83,99 @@ public final class EventJoiner {
             return run.copy(UnsafeRawBufferPointer(rebasing: run.streams[text]))
         case .writeRowsV1, .updateRowsV1, .deleteRowsV1:
             guard let number = run.skeleton.varint() else { return false }
-            guard number != EventColumns.asItIs else { return run.copyContent() }
+            guard number != ColumnarFormat.verbatim else { return run.copyContent() }
             guard number <= tables.count else { return false }
-            return rows(tables[number - 1], RowSection.of(type), &run)
+            return rows(tables[number - 1], RowImageKind.of(type), &run)
         default: return run.copyContent()
         }
     }
 
-    private func rows(_ table: RestoredTable, _ sections: [RowSection], _ run: inout RunRestoring) -> Bool {
+    private func rows(_ table: ColumnarTableDecoder, _ sections: [RowImageKind], _ run: inout DecodedEventWriter)
+        -> Bool
+    {
         let rest = run.skeletonAhead
         guard let images = table.heads.images(rest, sections, columns: table.layout.columns.count),
             let head = run.skeleton.take(images.headBytes), run.copy(head)
         else { return false }
         return table.fill(run.contentLeft(), images, sections, run.streams)
+    }
+}
+
+/// Writes decoded binlog events into a buffer of exactly their total length.
+struct DecodedEventWriter {
+    var skeleton: ByteReader
+    let streams: UnsafeRawBufferPointer
+    private let output: UnsafeMutableRawBufferPointer
+    /// Output offsets: the current event's start, the next byte to write, and the end of the event's body.
+    private var start = 0
+    private var position = 0
+    private var contentEnd = 0
+
+    init(skeleton: ByteReader, streams: UnsafeRawBufferPointer, output: UnsafeMutableRawBufferPointer) {
+        self.skeleton = skeleton
+        self.streams = streams
+        self.output = output
+    }
+
+    var left: Int { output.count - position }
+    /// How many bytes of the current event's body remain to be written.
+    var contentBytes: Int { contentEnd - position }
+    /// The unread input that may belong to the current event. It is not consumed.
+    var skeletonAhead: UnsafeRawBufferPointer {
+        var ahead = skeleton
+        return ahead.take(min(ahead.left, contentBytes)) ?? UnsafeRawBufferPointer(start: nil, count: 0)
+    }
+
+    /// Reads the next encoded event header; nil if the event does not fit in the output.
+    mutating func header() -> BinlogEventHeader? {
+        guard let bytes = skeleton.take(BinlogEventHeader.bytes), let header = BinlogEventHeader(bytes, at: 0),
+            Int(header.length) >= BinlogEvent.bytesMin,
+            Int(header.length) <= left
+        else { return nil }
+        return header
+    }
+
+    /// Starts an event by writing its header, which must come from ``header()`` with only the log position changed.
+    mutating func open(_ header: BinlogEventHeader) {
+        start = position
+        contentEnd = start + Int(header.length) - BinlogEventHeader.checksumBytes
+        write(header.timestamp)
+        write(header.type.rawValue)
+        write(header.serverID)
+        write(header.length)
+        write(header.logPosition)
+        write(header.flags)
+    }
+
+    private mutating func write<Value: FixedWidthInteger>(_ value: Value) {
+        output.storeBytes(of: value.littleEndian, toByteOffset: position, as: Value.self)
+        position += MemoryLayout<Value>.size
+    }
+
+    mutating func copy(_ bytes: UnsafeRawBufferPointer) -> Bool {
+        guard bytes.count <= contentBytes else { return false }
+        UnsafeMutableRawBufferPointer(rebasing: output[position..<position + bytes.count]).copyMemory(from: bytes)
+        position += bytes.count
+        return true
+    }
+
+    /// Copies the rest of the current event's body verbatim from the input.
+    mutating func copyContent() -> Bool {
+        guard let bytes = skeleton.take(contentBytes) else { return false }
+        return copy(bytes)
+    }
+
+    /// Returns the unwritten part of the current event's body for the caller to fill, and advances past it.
+    mutating func contentLeft() -> UnsafeMutableRawBufferPointer {
+        defer { position = contentEnd }
+        return UnsafeMutableRawBufferPointer(rebasing: output[position..<contentEnd])
+    }
+
+    /// Appends the current event's checksum.
+    ///
+    /// - Precondition: The event's body is complete.
+    mutating func close() {
+        precondition(position == contentEnd, "an event of \(contentEnd - start) bytes ends after \(position - start)")
+        write(EventChecksum.of(UnsafeRawBufferPointer(output)[start..<position]))
     }
 }

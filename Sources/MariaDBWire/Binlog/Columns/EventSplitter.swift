@@ -1,4 +1,5 @@
 import NIOCore
+import Synchronization
 
 /// Rearranges binlog events into columnar form, so that they compress better. Derivable fields are omitted as in
 /// ``EventTrimming``, row values are grouped by table and column, and statement texts (ANNOTATE_ROWS) are stored
@@ -10,15 +11,15 @@ import NIOCore
 /// only costs bytes.
 ///
 /// The streams start with a directory of varints: the length of the texts and the number of tables; per table, its
-/// column formats and a bit for each ``RowSection`` present; per image kind, the length of the null bitmaps; per
-/// column, its ``ColumnCoding`` and stream lengths. The texts follow, then all other streams in that order.
+/// column formats and a bit for each ``RowImageKind`` present; per image kind, the length of the null bitmaps; per
+/// column, its ``ColumnEncoding`` and stream lengths. The texts follow, then all other streams in that order.
 public final class EventSplitter {
     /// The binlog position at which the previous event ended.
     private var end: UInt32 = 0
-    private var texts = ByteSink()
-    private var tables: [CollectedTable] = []
+    private var texts = GrowableByteBuffer()
+    private var tables: [ColumnarTableEncoder] = []
     private var columns = 0
-    private var maps: [UInt64: SeenTableMap] = [:]
+    private var maps: [UInt64: CachedTableMap] = [:]
     private let recent: RecentLayouts?
 
     /// - Parameter recent: The layouts from earlier TABLE_MAP events, which later fragments of a transaction lack.
@@ -90,7 +91,7 @@ public final class EventSplitter {
         case .tableMap: note(content)
         case .writeRowsV1, .updateRowsV1, .deleteRowsV1:
             if takeRows(header.type, content, to: &output) { return }
-            output.writeVarint(EventColumns.asItIs)
+            output.writeVarint(ColumnarFormat.verbatim)
         default: break
         }
         output.writeBytes(content)
@@ -99,7 +100,7 @@ public final class EventSplitter {
     private func takeRows(
         _ type: BinlogEventType, _ content: UnsafeRawBufferPointer, to output: inout ByteBuffer
     ) -> Bool {
-        let sections = RowSection.of(type)
+        let sections = RowImageKind.of(type)
         guard let index = table(of: content) else { return false }
         let table = tables[index]
         guard let images = table.heads.images(content, sections, columns: table.layout.columns.count) else {
@@ -116,32 +117,86 @@ public final class EventSplitter {
     // MARK: Tables
 
     private func note(_ tableMap: UnsafeRawBufferPointer) {
-        guard let id = EventColumns.tableID(tableMap) else { return }
+        guard let id = ColumnarFormat.tableID(tableMap) else { return }
         if let seen = maps[id], seen.content.withUnsafeBytes({ $0.elementsEqual(tableMap) }) { return }
         let layout = RowLayout(tableMap: tableMap)
         recent?.note(id, layout)
-        maps[id] = SeenTableMap(content: Array(tableMap), table: layout.flatMap(open))
+        maps[id] = CachedTableMap(content: Array(tableMap), table: layout.flatMap(open))
     }
 
     /// The index of a rows event's table; nil if its rows cannot be split into columns.
     private func table(of rows: UnsafeRawBufferPointer) -> Int? {
-        guard let id = EventColumns.tableID(rows) else { return nil }
+        guard let id = ColumnarFormat.tableID(rows) else { return nil }
         if let seen = maps[id] { return seen.table }
         let table = recent?.layout(id).flatMap(open)
-        maps[id] = SeenTableMap(content: [], table: table)
+        maps[id] = CachedTableMap(content: [], table: table)
         return table
     }
 
     private func open(_ layout: RowLayout) -> Int? {
-        guard columns + layout.columns.count <= EventColumns.columnsMax else { return nil }
+        guard columns + layout.columns.count <= ColumnarFormat.columnsMax else { return nil }
         columns += max(1, layout.columns.count)
-        tables.append(CollectedTable(layout))
+        tables.append(ColumnarTableEncoder(layout))
         return tables.count - 1
     }
 }
 
-private struct SeenTableMap {
+private struct CachedTableMap {
     /// The TABLE_MAP event's body; empty if the layout came from the cache of earlier events.
     var content: [UInt8]
     var table: Int?
+}
+
+/// Caches the row layouts of recent TABLE_MAP events by table id. Table ids are local to a server, so an entry may be
+/// stale or another server's, and is only a hint.
+public final class RecentLayouts: Sendable {
+    private static let tablesMax = 256
+    private let layouts = Mutex<[UInt64: RowLayout]>([:])
+
+    public init() {}
+
+    func note(_ id: UInt64, _ layout: RowLayout?) {
+        layouts.withLock { layouts in
+            if layouts.count >= Self.tablesMax, layouts[id] == nil { layouts.removeAll() }
+            layouts[id] = layout
+        }
+    }
+
+    func layout(_ id: UInt64) -> RowLayout? { layouts.withLock { $0[id] } }
+}
+
+/// Limits and constants of the columnar encoding, shared by encoder and decoder.
+enum ColumnarFormat {
+    /// The limit on the total number of columns, over all tables that are encoded together.
+    static let columnsMax = 16_384
+    /// The marker for a rows event that is stored verbatim. Any other marker is the table's index plus one.
+    static let verbatim = 0
+
+    /// The table id: the first six bytes of the body of a TABLE_MAP or rows event.
+    static func tableID(_ content: UnsafeRawBufferPointer) -> UInt64? {
+        guard content.count >= 8 else { return nil }
+        return content.prefix(6).reversed().reduce(0) { $0 << 8 | UInt64($1) }
+    }
+}
+
+/// Caches the last parsed rows event header of each event type, because consecutive events usually repeat it.
+struct RowsEventHeaderCache {
+    private var heads: [[UInt8]] = Array(repeating: [], count: RowImageKind.allCases.count)
+    private var images: [RowsEventHeader?] = Array(repeating: nil, count: RowImageKind.allCases.count)
+
+    mutating func images(_ content: UnsafeRawBufferPointer, _ sections: [RowImageKind], columns: Int)
+        -> RowsEventHeader?
+    {
+        guard let slot = sections.first?.rawValue else { return nil }
+        let head = heads[slot]
+        if let known = images[slot], content.count >= head.count,
+            head.withUnsafeBytes({ $0.elementsEqual(UnsafeRawBufferPointer(rebasing: content.prefix(head.count))) })
+        {
+            return known
+        }
+        guard let read = RowsEventHeader(content, images: sections.count, columns: columns) else { return nil }
+        heads[slot] = Array(content.prefix(read.headBytes))
+        images[slot] = read
+        return read
+    }
 }

@@ -24,7 +24,7 @@ public struct LoggedColumn: Hashable, Sendable {
     }
 
     public let kind: Kind
-    let form: ColumnForm
+    let form: ColumnStorageFormat
     /// The digits of a DECIMAL, and how many of them (or of a time) follow the point.
     private let precision: Int
     private let scale: Int
@@ -50,7 +50,7 @@ public struct LoggedColumn: Hashable, Sendable {
         case 140, 141: throw BinlogDecodingError("a column is COMPRESSED")
         default: throw BinlogDecodingError("a column has the unknown type \(type)")
         }
-        guard let form = ColumnForm(type: type, metadata: &metadata) else {
+        guard let form = ColumnStorageFormat(type: type, metadata: &metadata) else {
             throw BinlogDecodingError("a column of type \(type) has invalid metadata")
         }
         self.form = form

@@ -43,14 +43,14 @@ public final class LoggedTable: Sendable {
 
 /// One inserted, updated or deleted row.
 public struct RowChange: Sendable {
-    struct Image: Sendable {
+    struct RowImage: Sendable {
         var columns: [Int]
         var bytes: ByteBuffer
     }
 
     public let table: LoggedTable
-    let beforeImage: Image?
-    let afterImage: Image?
+    let beforeImage: RowImage?
+    let afterImage: RowImage?
     private let flags: UInt16
 
     private static let statementEnd: UInt16 = 0x01
@@ -74,7 +74,7 @@ public struct RowChange: Sendable {
         RowChange(table: table, beforeImage: afterImage, afterImage: beforeImage, flags: flags)
     }
 
-    private func values(_ image: Image) -> [LoggedValue] {
+    private func values(_ image: RowImage) -> [LoggedValue] {
         var values = [LoggedValue](repeating: .omitted, count: table.columns.count)
         var bytes = image.bytes
         _ = table.readImage(from: &bytes, columns: image.columns) { column, field in
@@ -113,12 +113,12 @@ public struct RowChange: Sendable {
         rows = plain
         var changes: [RowChange] = []
         while rows.readableBytes > 0 {
-            var images: [Image] = []
+            var images: [RowImage] = []
             for columns in layouts {
                 guard let bytes = table.readImage(from: &rows, columns: columns, field: { _, _ in }) else {
                     throw damaged
                 }
-                images.append(Image(columns: columns, bytes: bytes))
+                images.append(RowImage(columns: columns, bytes: bytes))
             }
             changes.append(
                 RowChange(

@@ -1,0 +1,77 @@
+import ClusterCore
+import NIOCore
+
+/// A TABLE_MAP event, which names the table of the rows events that follow. After the header: table id (6 bytes), flags
+/// (2), then schema and table, each with a length prefix and a trailing NUL.
+struct TableMapEvent {
+    var id: UInt64
+    var table: TableName
+
+    /// - Parameter event: a table map, with its header.
+    init?(_ event: ByteBuffer) {
+        var body = event
+        guard let id = Self.id(in: event), body.readSlice(length: BinlogEventHeader.bytes + 8) != nil,
+            let length = body.readInteger(as: UInt8.self), let schema = body.readString(length: Int(length)),
+            body.readInteger(as: UInt8.self) != nil, let length = body.readInteger(as: UInt8.self),
+            let name = body.readString(length: Int(length))
+        else { return nil }
+        (self.id, table) = (id, TableName(schema: schema, name: name))
+    }
+
+    /// The table id in a TABLE_MAP or rows event.
+    static func id(in event: ByteBuffer) -> UInt64? {
+        event.getMultipleIntegers(
+            at: event.readerIndex + BinlogEventHeader.bytes, endianness: .little, as: (UInt32, UInt16).self
+        ).map { UInt64($1) << 32 | UInt64($0) }
+    }
+}
+
+extension BinlogEventType {
+    /// Whether this is a rows event, including MariaDB's compressed types 166 to 171.
+    var hasRows: Bool { (23...25).contains(rawValue) || (30...32).contains(rawValue) || (166...171).contains(rawValue) }
+}
+
+/// Finds the table id of each event of a transaction in turn, including fragmented rows events.
+struct TableIDTracker {
+    /// The table id of the fragmented rows event that is being read.
+    private var fragmentedTableID: UInt64?
+
+    /// The event's table id; nil unless it is a TABLE_MAP or rows event.
+    mutating func next(_ type: BinlogEventType, _ event: ByteBuffer) -> UInt64? {
+        guard type == .partialRows else {
+            return type == .tableMap || type.hasRows ? TableMapEvent.id(in: event) : nil
+        }
+        // A fragment has the fragment count (4 bytes), its own number (4) and flags. The first continues with a size
+        // (8) and the original event.
+        var rest = event
+        if rest.readSlice(length: BinlogEventHeader.bytes + 4) != nil,
+            let (number, flags) = rest.readMultipleIntegers(endianness: .little, as: (UInt32, UInt8).self), number == 1,
+            rest.readSlice(length: flags & 1 == 0 ? 0 : 8) != nil
+        {
+            fragmentedTableID = TableMapEvent.id(in: rest)
+        }
+        return fragmentedTableID
+    }
+}
+
+/// Extracts the row changes to selected tables from a transaction.
+public enum RowsOfTables {
+    /// - Returns: The TABLE_MAP and rows events for `tables`, and which of the tables occur; nil if none does.
+    public static func of(_ tables: Set<TableName>, in events: ByteBuffer) -> (
+        events: ByteBuffer, found: Set<TableName>
+    )? {
+        var (rest, kept) = (events, ByteBuffer())
+        var (ids, found) = (Set<UInt64>(), Set<TableName>())
+        var tableIDs = TableIDTracker()
+        while let event = rest.readEvent() {
+            if event.header.type == .tableMap, let map = TableMapEvent(event.bytes), tables.contains(map.table) {
+                ids.insert(map.id)
+                found.insert(map.table)
+            }
+            if let id = tableIDs.next(event.header.type, event.bytes), ids.contains(id) {
+                kept.writeImmutableBuffer(event.bytes)
+            }
+        }
+        return found.isEmpty ? nil : (kept, found)
+    }
+}

@@ -1,0 +1,83 @@
+import MariaDBWire
+import NIOCore
+import Statements
+
+/// Session state that the leader's session tracking has missed or misreported. The proxy fetches it only before another
+/// server takes over, so it costs nothing for sessions that stay on the leader.
+///
+/// MariaDB reports changed variables only in OK packets, with the values that they have at that moment:
+///
+/// | statement | what MariaDB reports |
+/// |---|---|
+/// | `SET name = …`, `SET @@session.name = …` | the new value |
+/// | `SET @@name = …` | nothing |
+/// | a `SET` that also changes `session_track_…` | nothing certain |
+/// | a CALL that changes variables and then fails | nothing, until another statement changes something |
+/// | `SET STATEMENT name = … FOR …` | the temporary value; the old one with the next change |
+/// | a CALL that runs `CREATE TEMPORARY TABLE … AS SELECT` | nothing |
+struct UntrackedSessionState: Equatable {
+    /// The session variables whose current values the proxy does not know.
+    var variables: Set<String> = []
+    /// Further variables may have changed. The server reports them with the next tracked change.
+    var mayHaveMore = false
+    var mayHaveTables = false
+    /// Fetch the variables before the next command. Drivers change `session_track_…` when they connect, and Java's
+    /// sends `SET @@sql_select_limit`; unless fetched early, their sessions could not survive the loss of the leader's
+    /// host.
+    var isDue = false
+
+    var hasVariables: Bool { mayHaveMore || !variables.isEmpty }
+
+    /// A SET that assigns each unknown variable to itself, which makes the server report its value.
+    var statement: String {
+        let assignments = variables.sorted().map { ",`\($0)`=@@session.`\($0)`" }
+        return "SET SESSION session_track_schema=1" + assignments.joined()
+    }
+
+    static let temporaryTablesQuery =
+        "SELECT VARIABLE_VALUE FROM information_schema.SESSION_STATUS WHERE VARIABLE_NAME='COM_CREATE_TEMPORARY_TABLE'"
+}
+
+extension SessionStateMachine {
+    /// Fetches untracked session state from the leader, before another server takes over. Nil if there is nothing to
+    /// fetch.
+    mutating func fetchUntrackedState() -> Action? {
+        guard let leader, leader.isReady, let step = leader.untrackedStateQuery(settings) else { return nil }
+        return leader.step == nil ? run(step, at: .leader) : .wait
+    }
+
+    /// Records the session state that a finished command may have changed without the leader reporting it.
+    mutating func recordUntrackedState(_ request: ClientCommand, failed: Bool) {
+        let effects = request.summary.effects
+        if request.summary.mayCreateTemporaryTables {
+            leader?.untracked.mayHaveTables = true
+            if failed { leader?.untracked.mayHaveMore = true }
+        }
+        guard !failed, !effects.isDisjoint(with: [.tracking, .unreported]) else { return }
+        if let names = assignedVariables(request) {
+            leader?.untracked.variables.formUnion(names.subtracting(SessionSettings.ignored))
+            let isDrivers = effects.contains(.tracking) || names == ["sql_select_limit"]
+            if isDrivers, leader?.untracked.variables.isEmpty == false { leader?.untracked.isDue = true }
+        } else {
+            leader?.heldState.formUnion([.leaderOnly, .unreplayable])
+        }
+    }
+
+    private func assignedVariables(_ request: ClientCommand) -> Set<String>? {
+        guard let text = request.statement.map({ statements.byID[$0]?.text }) ?? request.text else { return nil }
+        return text.withUnsafeReadableBytes { AssignedVariables.names(in: $0, dialect: dialect) }
+    }
+
+    /// Whether a reported variable only has its value for the current `SET STATEMENT … FOR …`.
+    func isTemporary(_ name: String) -> Bool {
+        guard let request = current, request.summary.usesSetStatement, let names = assignedVariables(request) else {
+            return false
+        }
+        return names.contains(name) || Self.aliases[name].map(names.contains) == true
+    }
+
+    private static let aliases = [
+        "tx_read_only": "transaction_read_only", "transaction_read_only": "tx_read_only",
+        "default_storage_engine": "storage_engine", "storage_engine": "default_storage_engine",
+    ]
+}
