@@ -230,7 +230,7 @@ public struct RecoveryRequest: Sendable, Hashable, Codable {
 
 /// The consequences of recovering from quorum loss with this node's data.
 public struct RecoveryPlan: Sendable, Hashable, Codable {
-    public struct Absent: Sendable, Hashable, Codable {
+    public struct AbsentMember: Sendable, Hashable, Codable {
         public var id: String
         public var role: Role
         /// The last LSN that the member reported; nil if this agent never had contact with it.
@@ -258,7 +258,7 @@ public struct RecoveryPlan: Sendable, Hashable, Codable {
     public var gtid: String
     /// When the leader wrote the last entry; RFC 3339, UTC.
     @OrNull public var lastWrittenAt: String?
-    public var absent: [Absent]
+    public var absent: [AbsentMember]
     /// The reachable members, which stay in the cluster.
     public var present: [String]
 
@@ -269,7 +269,7 @@ public struct RecoveryPlan: Sendable, Hashable, Codable {
     }
 
     public init(
-        node: String, lastLSN: LSN, gtid: String, lastWrittenAt: String?, absent: [Absent], present: [String]
+        node: String, lastLSN: LSN, gtid: String, lastWrittenAt: String?, absent: [AbsentMember], present: [String]
     ) {
         self.node = node
         self.lastLSN = lastLSN

@@ -71,7 +71,7 @@ public struct MemberStatus: Sendable, Hashable, Codable {
     /// The replication lag of a member at a standby site.
     public var lagSeconds: Double?
     /// The progress of the member's rebuild; omitted if none is in progress.
-    public var rebuild: RebuildRecord?
+    public var rebuild: MemberRebuildStatus?
     /// When the member's database was last rebuilt from a copy; omitted if that was before its agent started.
     public var copiedAt: String?
     /// The member's software versions; omitted if it runs an earlier release or has not reported yet.
@@ -177,7 +177,7 @@ public struct MemberCondition: Sendable, Hashable, Codable {
 }
 
 /// The progress of a rebuild, which replaces a member's database with a copy of another member's.
-public struct RebuildRecord: Sendable, Hashable, Codable {
+public struct MemberRebuildStatus: Sendable, Hashable, Codable {
     /// The rebuild's phase: `asking`, `copying`, `preparing` or `failed`.
     public var phase: String
     /// The `node.id` of the member whose database is copied.

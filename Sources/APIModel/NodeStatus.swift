@@ -17,9 +17,9 @@ public struct NodeStatus: Sendable, Hashable, Codable {
     /// Transactions found in this node's database but missing from the committed log.
     public var orphans: [OrphanRecord]
     /// The replication links to the other members.
-    public var links: [LinkRecord]
+    public var links: [ReplicationLinkStatus]
     /// This node's catch-up progress; nil unless it is far behind the leader's log.
-    @OrNull public var catchUp: CatchUp?
+    @OrNull public var catchUp: CatchUpProgress?
     /// The TLS status of the peer links; nil from an agent that does not report it.
     @OrNull public var tls: TLS?
     /// The status of the Galera bridge; nil in other topologies.
@@ -37,8 +37,9 @@ public struct NodeStatus: Sendable, Hashable, Codable {
 
     public init(
         node: Node, cluster: Cluster, raft: Raft, log: Log, database: Database, lag: Lag, version: String,
-        warnings: [String] = [], events: [EventRecord] = [], orphans: [OrphanRecord] = [], links: [LinkRecord] = [],
-        catchUp: CatchUp? = nil, tls: TLS? = nil, bridge: BridgeStatus? = nil, backup: BackupStatus? = nil,
+        warnings: [String] = [], events: [EventRecord] = [], orphans: [OrphanRecord] = [],
+        links: [ReplicationLinkStatus] = [],
+        catchUp: CatchUpProgress? = nil, tls: TLS? = nil, bridge: BridgeStatus? = nil, backup: BackupStatus? = nil,
         verification: VerificationStatus? = nil
     ) {
         self.node = node

@@ -31,7 +31,7 @@ public struct VerificationStatus: Sendable, Hashable, Codable {
 
     /// An account, privilege or schema object (such as a routine or column) that differs between a member and the
     /// leader.
-    public struct Definition: Sendable, Hashable, Codable {
+    public struct SchemaDifference: Sendable, Hashable, Codable {
         public var node: String
         /// What differs, such as `account app@%: rights on shop.*`.
         public var name: String
@@ -64,7 +64,7 @@ public struct VerificationStatus: Sendable, Hashable, Codable {
     public var skipped: [String]
     public var differences: [Difference]
     /// The differences in accounts and schema objects. Earlier releases compare only rows and omit this.
-    @OrNull public var definitions: [Definition]?
+    @OrNull public var definitions: [SchemaDifference]?
     /// Why the last verification was aborted.
     @OrNull public var failure: String?
 
@@ -78,7 +78,7 @@ public struct VerificationStatus: Sendable, Hashable, Codable {
     public init(
         table: String? = nil, finishedAt: String? = nil, completeAt: String? = nil, differedAt: String? = nil,
         tables: Int = 0, skipped: [String] = [], differences: [Difference] = [],
-        definitions: [Definition]? = nil, failure: String? = nil
+        definitions: [SchemaDifference]? = nil, failure: String? = nil
     ) {
         self.table = table
         self.finishedAt = finishedAt

@@ -54,7 +54,7 @@ package protocol DatabaseBackend: LogApplier {
     var warnings: [String] { get }
     var details: BackendDetails { get }
     /// The server variables that affect query results; nil until the database has been probed.
-    var resultSettings: ResultSettings? { get }
+    var resultSettings: QueryResultSettings? { get }
 
     // MARK: Other members
 
@@ -165,7 +165,7 @@ extension DatabaseBackend {
     package var problem: MemberProblem? { environment.logDisk.fault.map { MemberProblem(stall: $0, leads: false) } }
     package var warnings: [String] { [] }
     package var details: BackendDetails { BackendDetails() }
-    package var resultSettings: ResultSettings? { nil }
+    package var resultSettings: QueryResultSettings? { nil }
 
     package func fill(_ report: inout PeerReport) {}
     package func answer(_ request: PeerRequest) async -> PeerAnswer? { nil }

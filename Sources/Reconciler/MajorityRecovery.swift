@@ -95,7 +95,7 @@ package final class MajorityRecovery: NodeComponent {
             node: identity.nodeID, lastLSN: cluster.last, gtid: gtid, lastWrittenAt: time,
             absent: others.filter { other in !present.contains { $0.number == other.number } }.map { member in
                 let report = cluster.reports[member.number]
-                return RecoveryPlan.Absent(
+                return RecoveryPlan.AbsentMember(
                     id: member.id, role: member.role, lastLSN: report?.content.last,
                     silentForSeconds: report.map { clock.now.duration(since: $0.at) / .seconds(1) })
             }, present: present.map(\.id))

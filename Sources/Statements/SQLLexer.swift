@@ -1,3 +1,50 @@
+/// An SQL token, as a byte range of its statement. Comments and whitespace are never tokens.
+public struct SQLToken {
+    public enum Kind: Equatable {
+        /// An unquoted word: a keyword or a name.
+        case word
+        /// A name in backticks, or in double quotes under ANSI_QUOTES.
+        case quotedName
+        case string
+        case number
+        /// `@name`, `@'name'`.
+        case userVariable
+        /// `@@name`; `@@session.name` is one token.
+        case systemVariable
+        case symbol(UInt8)
+        /// Where an executable comment (`/*! … */`, `/*M! … */`) begins: what follows depends on the server's version.
+        case executableComment
+        /// An unterminated string, quoted name or comment.
+        case broken
+    }
+
+    public var kind: Kind
+    public var range: Range<Int>
+}
+
+/// The `sql_mode` flags that change the meaning of quotes and backslashes. The server reports them in every response.
+public struct SQLDialect: OptionSet, Hashable, Sendable {
+    public let rawValue: UInt8
+    @inlinable public init(rawValue: UInt8) { self.rawValue = rawValue }
+    @inlinable public static var ansiQuotes: SQLDialect { SQLDialect(rawValue: 1) }
+    @inlinable public static var noBackslashEscapes: SQLDialect { SQLDialect(rawValue: 2) }
+
+    /// - Parameter bits: `sql_mode` as the bit mask in the binary log (sql/sql_class.h).
+    public init(sqlMode bits: UInt64) {
+        self = []
+        if bits & 4 != 0 { insert(.ansiQuotes) }
+        if bits & 1 << 20 != 0 { insert(.noBackslashEscapes) }
+    }
+
+    /// - Parameter sqlMode: The comma-separated value of `@@sql_mode`.
+    public init(sqlMode: String) {
+        self = []
+        let modes = sqlMode.uppercased().split(separator: ",")
+        if modes.contains("ANSI_QUOTES") { insert(.ansiQuotes) }
+        if modes.contains("NO_BACKSLASH_ESCAPES") { insert(.noBackslashEscapes) }
+    }
+}
+
 /// Cuts a statement into tokens the way MariaDB's lexer does (sql/sql_lex.cc), for ASCII-compatible character sets.
 ///
 /// It knows no grammar. It never reads past its bytes, whatever they are.
@@ -33,7 +80,7 @@ struct SQLLexer {
 
     func peek(_ offset: Int = 0) -> UInt8? { position + offset < bytes.count ? bytes[position + offset] : nil }
 
-    /// Skips space and comments; returns a token only for what is none of them after all.
+    /// Skips whitespace and comments. Returns a token for an executable or unterminated comment.
     private mutating func skipBlanks() -> SQLToken? {
         while let byte = peek() {
             switch byte {
@@ -58,7 +105,7 @@ struct SQLLexer {
     }
 
     private mutating func skipLine() {
-        while let byte = peek(), byte != 0x0A { _ = byte; position += 1 }
+        while let byte = peek(), byte != 0x0A { position += 1 }
     }
 
     private mutating func skipComment() -> SQLToken? {
@@ -119,7 +166,7 @@ struct SQLLexer {
         }
     }
 
-    /// `12`, `1.5e3`, `0x1F`, and names that begin with a digit.
+    /// Scans a token that starts with a digit: `12`, `1.5e3`, `0x1F`, or an identifier.
     private mutating func numberOrWord() -> SQLToken {
         let start = position
         var isNumber = true
@@ -164,11 +211,11 @@ struct SQLLexer {
     }
 }
 
-/// The lexer for those who may copy the statement: it can be kept, and copied to look ahead.
+/// An SQL lexer that owns a copy of the statement, so it can be stored, and copied to look ahead.
 public struct SQLScanner {
     private let bytes: [UInt8]
     private let dialect: SQLDialect
-    /// Behind the last token.
+    /// The offset just after the last token read.
     public private(set) var position = 0
     private var executableDepth = 0
 
@@ -186,7 +233,7 @@ public struct SQLScanner {
         }
     }
 
-    /// Without its quotes, and without the `@` of a variable or a host. Backslashes stay.
+    /// The token's text without quotes, and without the `@` of a variable or host. Backslash escapes are kept.
     public func text(of token: SQLToken) -> String {
         let whole = bytes[token.range].dropFirst(token.kind == .userVariable ? 1 : 0)
         guard let quote = whole.first, "'\"`".utf8.contains(quote) else {

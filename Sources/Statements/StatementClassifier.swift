@@ -1,17 +1,18 @@
-/// Decides from a statement's text where it may run. Conservative: what is not certainly a read without side effects goes to the
-/// leader. No grammar: the first word tells the kind, and the words and signs after it can only make the answer stricter.
+/// Decides from a statement's text where it may run. It is conservative: anything that is not certainly a read without
+/// side effects goes to the leader. There is no grammar: the first word gives the kind, and later tokens can only make
+/// the result stricter.
 public struct StatementClassifier {
     private var scanner: SQLLexer
-    private let bytes: UnsafeRawBufferPointer
-    /// The last token, so that `name(` is known for a call.
-    private var last: (kind: SQLToken.Kind, keyword: Keyword?)?
+    let bytes: UnsafeRawBufferPointer
+    /// The previous token, to recognise `name(` as a function call.
+    var last: (kind: SQLToken.Kind, keyword: Keyword?)?
 
     public static func summarize(_ bytes: UnsafeRawBufferPointer, dialect: SQLDialect) -> StatementSummary {
         var classifier = StatementClassifier(bytes, dialect: dialect)
         return classifier.run()
     }
 
-    /// Whether each server fills the tables of that schema by itself.
+    /// Whether the schema's tables differ from server to server, as in `information_schema`.
     public static func isSystemSchema(_ name: String) -> Bool { Keyword.of(name.utf8) == .systemSchema }
 
     private init(_ bytes: UnsafeRawBufferPointer, dialect: SQLDialect) {
@@ -28,15 +29,11 @@ public struct StatementClassifier {
             summary.consistency = another.consistency ?? summary.consistency
             summary.after = another.after ?? summary.after
             summary.softRange = summary.softRange ?? another.softRange
-            summary.hasOwnSettings = summary.hasOwnSettings || another.hasOwnSettings
+            summary.usesSetStatement = summary.usesSetStatement || another.usesSetStatement
             summary.syncsReads = summary.syncsReads == true || another.syncsReads == true ? true : nil
-            summary.mayMakeTables = summary.mayMakeTables || another.mayMakeTables
-            switch (summary.verb, another.verb) {
-            case (.select, .select): break
-            // In one command with others these can't be followed step by step.
-            default: summary.verb = .other
-            }
-            if summary.verb == .other { summary.route = max(summary.route, .anywhere) }
+            summary.mayCreateTemporaryTables = summary.mayCreateTemporaryTables || another.mayCreateTemporaryTables
+            // In a multi-statement command, the effects of the individual statements cannot be tracked.
+            if summary.verb != .select || another.verb != .select { summary.verb = .other }
         }
         if !summary.isSingle, summary.route == .asBefore || summary.verb == .other { summary.route = .leader }
         return summary
@@ -45,7 +42,7 @@ public struct StatementClassifier {
     private var endedBySemicolon = false
 
     /// The next token of this statement; nil at its end.
-    private mutating func advance() -> (token: SQLToken, keyword: Keyword?)? {
+    mutating func advance() -> (token: SQLToken, keyword: Keyword?)? {
         guard let token = scanner.next() else {
             endedBySemicolon = false
             return nil
@@ -58,7 +55,7 @@ public struct StatementClassifier {
         return (token, keyword)
     }
 
-    private mutating func statement() -> StatementSummary? {
+    mutating func statement() -> StatementSummary? {
         last = nil
         var first = advance()
         while first == nil, endedBySemicolon { first = advance() }
@@ -82,14 +79,14 @@ public struct StatementClassifier {
             return rest(StatementSummary(verb: .atomicWrite, route: .leader, effects: .writes))
         case .truncate, .pureFunction:
             return rest(StatementSummary(verb: .atomicWrite, route: .leader, effects: [.writes, .endsTransaction]))
-        case .create, .alter, .drop, .rename: return definition()
+        case .create, .alter, .drop, .rename: return ddlStatement()
         case .kill: return kill(after: first.token.range.upperBound)
         case .do: return expressions()
         case .call:
             var summary = StatementSummary(verb: .other, route: .leader, effects: [.opaque, .writes])
-            summary.mayMakeTables = true
+            summary.mayCreateTemporaryTables = true
             return rest(summary)
-        // Locks and temporary tables of such a statement are not told.
+        // The server does not report the locks and temporary tables that an EXECUTE creates.
         case .execute:
             return rest(StatementSummary(verb: .other, route: .leader, effects: [.opaque, .writes, .serverState]))
         case .lock:
@@ -105,21 +102,21 @@ public struct StatementClassifier {
         }
     }
 
-    /// Takes what is left, noting what may stand anywhere.
-    private mutating func rest(_ start: StatementSummary) -> StatementSummary {
+    /// Consumes the rest of the statement, adding the effects that can occur in any kind of statement.
+    mutating func rest(_ start: StatementSummary) -> StatementSummary {
         var summary = start
         while let (token, keyword) = advance() { note(token, keyword, &summary) }
         return summary
     }
 
-    private mutating func note(_ token: SQLToken, _ keyword: Keyword?, _ summary: inout StatementSummary) {
+    mutating func note(_ token: SQLToken, _ keyword: Keyword?, _ summary: inout StatementSummary) {
         switch token.kind {
         case .userVariable: summary.effects.insert(.userVariables)
         case .executableComment, .broken: summary.effects.insert(.opaque)
         case .word:
             if keyword == .namedLock { summary.effects.insert(.serverState) }
             if keyword == .temporary || keyword == .call, summary.effects.contains(.opaque) {
-                summary.mayMakeTables = true
+                summary.mayCreateTemporaryTables = true
             }
         case .symbol(UInt8(ascii: "(")) where last?.keyword == .lastInsertID: summary.effects.insert(.lastInsertID)
         case .quotedName, .string, .number, .systemVariable, .symbol: break
@@ -142,7 +139,7 @@ public struct StatementClassifier {
             case .symbol(UInt8(ascii: "(")):
                 summary.route = max(summary.route, routeOfCall())
                 if last?.keyword == .foundRows { summary.asksFoundRows = true }
-            // The processes, variables and statistics of the server at which the client writes, as with SHOW.
+            // As with SHOW, system schemas should describe the server on which the client writes.
             case .word where keyword == .systemSchema: summary.route = max(summary.route, .anywhere)
             case .quotedName where Keyword.of(bytes[token.range].dropFirst().dropLast()) == .systemSchema:
                 summary.route = max(summary.route, .anywhere)
@@ -172,8 +169,9 @@ public struct StatementClassifier {
         }
     }
 
-    /// A parenthesis after a name is a call of a function, and only those that are known to be pure may run on a replica.
-    private func routeOfCall() -> StatementRoute {
+    /// A parenthesis after a name is a call of a function, and only those that are known to be pure may run on a
+    /// replica.
+    func routeOfCall() -> StatementRoute {
         guard let last else { return .replica }
         switch last.kind {
         case .quotedName: return .leader
@@ -188,12 +186,12 @@ public struct StatementClassifier {
         }
     }
 
-    private func keywordOfVariable(_ token: SQLToken) -> Keyword? {
+    func keywordOfVariable(_ token: SQLToken) -> Keyword? {
         let name = bytes[token.range].dropFirst(2)
         return Keyword.of(name.lastIndex(of: UInt8(ascii: ".")).map { name[($0 + 1)...] } ?? name)
     }
 
-    /// `DO …`: does something only by the functions in it.
+    /// Classifies `DO …`, which only has effects through the functions that it calls.
     private mutating func expressions() -> StatementSummary {
         var summary = StatementSummary(verb: .other, route: .leader)
         while let (token, keyword) = advance() {
@@ -233,7 +231,7 @@ public struct StatementClassifier {
         return summary
     }
 
-    private mutating func definition() -> StatementSummary {
+    private mutating func ddlStatement() -> StatementSummary {
         var summary = StatementSummary(verb: .atomicWrite, route: .leader, effects: .writes)
         while let (token, keyword) = advance() {
             if keyword == .temporary { summary.effects.insert(.temporaryTable) }
@@ -243,7 +241,7 @@ public struct StatementClassifier {
         return summary
     }
 
-    /// `WITH READ LOCK` and `FOR EXPORT` lock tables until they are unlocked.
+    /// Classifies FLUSH. `WITH READ LOCK` and `FOR EXPORT` hold table locks until UNLOCK TABLES.
     private mutating func flush() -> StatementSummary {
         var summary = StatementSummary(verb: .other, route: .leader, effects: [.opaque, .writes])
         while let (token, keyword) = advance() {
@@ -274,136 +272,5 @@ public struct StatementClassifier {
             }
         }
         return summary
-    }
-}
-
-extension StatementClassifier {
-    /// `SET …`: which variables, and whether some are meant for the proxy.
-    fileprivate mutating func setStatement() -> StatementSummary {
-        var summary = StatementSummary(verb: .set, route: .anywhere)
-        var isFirst = true
-        var onlyOurs = true
-        var awaited: WritableKeyPath<StatementSummary, String?>?
-        var depth = 0
-        while let (token, keyword) = advance() {
-            switch token.kind {
-            case .word where isFirst && keyword == .transaction: summary.effects.insert(.nextTransaction)
-            case .word where isFirst && keyword == .statement: return statementWithSettings()
-            case .word where isFirst && keyword == .password:
-                return rest(StatementSummary(verb: .atomicWrite, route: .leader, effects: .writes))
-            case .word where isFirst && (keyword == .role || keyword == .default || matches(token, "PATH")):
-                summary.effects.formUnion([.leaderOnly, .untold])
-            case .word where last?.keyword == .session && matches(token, "AUTHORIZATION"):
-                summary.effects.insert(.changesAccount)
-            case .word where keyword == .global: summary.effects.insert(.writes)
-            case .word where keyword == .timestamp || keyword == .randomSeed:
-                summary.effects.formUnion([.leaderOnly, .untold])
-            case .word where keyword == .sessionTrack: summary.effects.insert(.tracking)
-            case .systemVariable:
-                noteAssigned(token, &summary)
-                let isTarget = last == nil || last?.kind == .symbol(UInt8(ascii: ","))
-                if isTarget, depth == 0, isUntracked(token) { summary.effects.insert(.unreported) }
-            case .symbol(UInt8(ascii: "(")):
-                depth += 1
-                if routeOfCall() > .anywhere { summary.effects.insert(.opaque) }
-            // A view or a table may bring functions with it.
-            case .word where depth > 0 && keyword == .beforeParenthesis && matches(token, "FROM"):
-                summary.effects.insert(.opaque)
-            case .symbol(UInt8(ascii: ")")): depth -= 1
-            case .symbol(UInt8(ascii: ",")) where depth == 0: awaited = nil
-            default: break
-            }
-            if token.kind == .userVariable, let path = Self.ownVariable(bytes[token.range]), depth == 0 {
-                awaited = path
-            } else if case .symbol(let sign) = token.kind, "=:,".utf8.contains(sign) {
-            } else if let path = awaited {
-                if case .string = token.kind {
-                    summary[keyPath: path] = unquoted(token)
-                } else if token.kind == .word {
-                    summary[keyPath: path] = String(decoding: bytes[token.range], as: UTF8.self)
-                } else {
-                    onlyOurs = false
-                }
-                awaited = nil
-            } else {
-                onlyOurs = false
-                note(token, keyword, &summary)
-            }
-            last = (token.kind, keyword)
-            isFirst = false
-        }
-        if onlyOurs, summary.consistency != nil || summary.after != nil { summary.verb = .proxySetting }
-        let atLeader: StatementEffects = [
-            .writes, .userVariables, .nextTransaction, .opaque, .untold, .unreported, .tracking,
-        ]
-        if !summary.effects.isDisjoint(with: atLeader) { summary.route = .leader }
-        return summary
-    }
-
-    private func matches(_ token: SQLToken, _ word: StaticString) -> Bool {
-        WordKey(bytes[token.range]) == WordKey(word)
-    }
-
-    /// `SET STATEMENT name = value, … FOR …`: goes where the statement behind FOR goes.
-    private mutating func statementWithSettings() -> StatementSummary {
-        var settings = StatementSummary(verb: .other, route: .replica)
-        var previousWord = ""
-        while let (token, keyword) = advance() {
-            if keyword == .for {
-                guard var summary = statement() else { break }
-                summary.route = max(summary.route, settings.route)
-                summary.effects.formUnion(settings.effects)
-                summary.hasOwnSettings = true
-                summary.syncsReads = summary.syncsReads ?? settings.syncsReads
-                return summary
-            }
-            if token.kind == .word || token.kind == .number {
-                let word = String(decoding: bytes[token.range], as: UTF8.self).lowercased()
-                settings.syncsReads = SyncWait.syncsReads(variable: previousWord, value: word) ?? settings.syncsReads
-                previousWord = word
-            }
-            // A replica must stay read-only. The rest is only for what drivers never send.
-            let isPlain =
-                switch token.kind {
-                case .word: keyword != .readOnlyMode && keyword != .select
-                case .string, .number, .symbol: token.kind != .symbol(UInt8(ascii: "("))
-                case .quotedName, .userVariable, .systemVariable, .executableComment, .broken: false
-                }
-            if !isPlain { settings.route = .leader }
-            note(token, keyword, &settings)
-        }
-        return StatementSummary(verb: .other, route: .leader, effects: [.opaque, .writes])
-    }
-
-    /// The server does not tell the proxy the new value after `SET @@name = …`. After `SET name = …` and `SET @@session.name = …` it does.
-    private func isUntracked(_ token: SQLToken) -> Bool {
-        let name = bytes[token.range].dropFirst(2)
-        // The flags of each answer tell this one.
-        return !name.contains(UInt8(ascii: ".")) && Keyword.of(name) != .autocommit
-    }
-
-    /// `@@session.timestamp = …` and its like.
-    private func noteAssigned(_ token: SQLToken, _ summary: inout StatementSummary) {
-        switch keywordOfVariable(token) {
-        case .timestamp, .randomSeed: summary.effects.formUnion([.leaderOnly, .untold])
-        case .sessionTrack: summary.effects.insert(.tracking)
-        default: break
-        }
-        let name = bytes[token.range].dropFirst(2)
-        if name.count > 6, Keyword.of(name.prefix(6)) == .global { summary.effects.insert(.writes) }
-    }
-
-    private static func ownVariable(_ name: Slice<UnsafeRawBufferPointer>) -> WritableKeyPath<
-        StatementSummary, String?
-    >? {
-        switch String(decoding: name, as: UTF8.self).lowercased() {
-        case "@wolfscale_consistency": \.consistency
-        case "@wolfscale_after": \.after
-        default: nil
-        }
-    }
-
-    private func unquoted(_ token: SQLToken) -> String {
-        String(decoding: bytes[(token.range.lowerBound + 1)..<(token.range.upperBound - 1)], as: UTF8.self)
     }
 }

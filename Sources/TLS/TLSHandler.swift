@@ -14,7 +14,7 @@ public final class TLSHandler: ChannelDuplexHandler {
     public typealias OutboundOut = ByteBuffer
 
     /// The user inbound event that is fired when the TLS handshake has completed.
-    public struct Established: Sendable {}
+    public struct HandshakeCompleted: Sendable {}
 
     private enum State { case unconnected, handshaking, established, closed }
 
@@ -59,7 +59,7 @@ public final class TLSHandler: ChannelDuplexHandler {
     private func continueHandshake(_ context: ChannelHandlerContext) {
         do { guard try session.continueHandshake() else { return send(context) } } catch { return fail(error, context) }
         state = .established
-        context.fireUserInboundEventTriggered(Established())
+        context.fireUserInboundEventTriggered(HandshakeCompleted())
         flush(context: context)
         decrypt(context)
     }

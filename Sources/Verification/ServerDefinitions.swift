@@ -97,9 +97,9 @@ extension ServerDefinitions.Difference {
     private static let shownMax = 200
 
     /// As `GET /status` reports it, without secrets.
-    package func reported(at id: String, reference: String = "the leader") -> VerificationStatus.Definition {
+    package func reported(at id: String, reference: String = "the leader") -> VerificationStatus.SchemaDifference {
         func shown(_ text: String?) -> String? { isSecret ? text.map { _ in "" } : text }
-        return VerificationStatus.Definition(
+        return VerificationStatus.SchemaDifference(
             node: id, name: name, leader: shown(leader), member: shown(member),
             text: description(at: id, reference: reference))
     }

@@ -29,7 +29,7 @@ private final class End: ChannelInboundHandler {
     func errorCaught(context: ChannelHandlerContext, error: any Error) { errors.append("\(error)") }
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
-        if event is TLSHandler.Established { isEstablished = true }
+        if event is TLSHandler.HandshakeCompleted { isEstablished = true }
         if case ChannelEvent.inputClosed = event { inputEnds += 1 }
     }
 

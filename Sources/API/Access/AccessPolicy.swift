@@ -26,13 +26,13 @@ struct AccessPolicy: Sendable {
     /// `api.token_file`'s secret; nil when none is configured.
     var token: APIToken?
     /// The tokens issued by `wolfscale token create`.
-    var tokens = TokenDirectory()
+    var tokens = SharedTokenRegistry()
     /// The role of local callers that send no token; nil denies them everything.
     var loopbackRole: APIRole?
     /// The shared secret with which members of earlier releases authenticate forwarded requests.
     var clusterSecret: APIToken?
     /// Verifies the per-request proofs on requests that other members forward.
-    var passes: MemberPasses?
+    var passes: MemberAuthenticator?
 
     /// Returns the authenticated caller, or the reason to deny the request.
     /// - Parameter authority: The value of the `Host` header.

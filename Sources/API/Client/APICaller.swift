@@ -17,8 +17,6 @@ public final class APICaller: Sendable {
         case member(UInt16)
     }
 
-    public typealias Place = Endpoint
-
     public enum Failure: Error, Sendable, Equatable, CustomStringConvertible {
         /// The connection could not be opened, so the request was not sent.
         case unreachable(String)

@@ -84,7 +84,7 @@ final class HTTPExchangeHandler: ChannelInboundHandler {
     }
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
-        if event is TLSHandler.Established { awaitsTLS = false }
+        if event is TLSHandler.HandshakeCompleted { awaitsTLS = false }
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) { fail(context.channel, .lost("\(error)")) }

@@ -18,7 +18,7 @@ struct LeaderForwarder: Sendable {
     let caller: APICaller
     /// This node's name, which the leader logs as the origin of a forwarded request.
     let nodeID: String
-    var passes: MemberPasses?
+    var passes: MemberAuthenticator?
 
     func forward(
         _ request: Request, body: ByteBuffer, to target: ForwardTarget, timeout: Duration

@@ -35,7 +35,7 @@ public protocol ClusterInformation: Sendable {
     func nextIDs(_ count: Int) async throws -> [UInt64]
 
     /// The databases that can currently serve `POST /query`.
-    func readPlaces() async -> ReadPlaces
+    func readTargets() async -> ReadTargets
     /// Whether this node holds the leader lease, so that no other node can have become leader.
     func holdsLease() async -> Bool
 
@@ -54,7 +54,7 @@ public enum WriteRoute: Sendable {
 }
 
 /// The databases that can currently serve a query received by this node.
-public struct ReadPlaces: Sendable {
+public struct ReadTargets: Sendable {
     /// This node's database; nil if it is not running or lags by more than `proxy.max_staleness_seconds`.
     public var here: SQLPool?
     /// Whether this node is the leader.

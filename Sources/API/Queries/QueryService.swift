@@ -21,7 +21,7 @@ public struct QueryService: Sendable {
         _ request: QueryRequest, _ format: QueryFormat, integers: BigIntegerEncoding, wasForwarded: Bool,
         onRunning: @Sendable (RunningQuery) -> Void
     ) async throws(Problem) -> QueryDispatch {
-        let targets = await cluster.readPlaces()
+        let targets = await cluster.readTargets()
         let consistency = request.consistency(nodeDefault: settings.readConsistency)
         let availability = QueryDestination.ReadAvailability(
             isReadableHere: targets.here != nil, leadsHere: targets.leads,
@@ -47,12 +47,12 @@ public struct QueryService: Sendable {
         }
     }
 
-    private func forward(_ targets: ReadPlaces, _ wasForwarded: Bool) throws(Problem) -> QueryDispatch {
+    private func forward(_ targets: ReadTargets, _ wasForwarded: Bool) throws(Problem) -> QueryDispatch {
         guard let leader = targets.leader, !wasForwarded else { throw unavailable(targets, wasForwarded) }
         return .forward(leader)
     }
 
-    private func unavailable(_ targets: ReadPlaces, _ wasForwarded: Bool) -> Problem {
+    private func unavailable(_ targets: ReadTargets, _ wasForwarded: Bool) -> Problem {
         let reason =
             wasForwarded
             ? "The leader changed while the request was in flight."

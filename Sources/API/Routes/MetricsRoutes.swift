@@ -6,7 +6,7 @@ import Synchronization
 struct MetricsRoutes {
     let cluster: any ClusterInformation
     let metrics: APIMetrics
-    let tokens: TokenDirectory
+    let tokens: SharedTokenRegistry
 
     func add(to router: RouterGroup<APIContext>) {
         router.get("/metrics") { _, _ in

@@ -93,7 +93,7 @@ public struct HTTPAPIConfiguration: Sendable {
     /// The secret in `api.token_file`, which grants the admin role.
     public var token: APIToken?
     /// The tokens issued by `wolfscale token create`.
-    public var tokens = TokenDirectory()
+    public var tokens = SharedTokenRegistry()
     /// The listener's TLS certificate; nil for plain HTTP.
     public var security: ServerCertificate?
     /// The CAs that this node trusts when it forwards a request over HTTPS.
@@ -105,7 +105,7 @@ public struct HTTPAPIConfiguration: Sendable {
     /// The secret that all members share. A request that carries it was authorized by another member.
     public var clusterSecret: APIToken?
     /// Signs and verifies forwarded requests. If nil, only the shared cluster secret authenticates them.
-    public var passes: MemberPasses?
+    public var passes: MemberAuthenticator?
     /// This node's `node.id`.
     public var nodeID: String
     /// `api.write_timeout_ms`: how long a client waits for a write to be confirmed.

@@ -72,7 +72,7 @@ public struct ProxyStatus: Sendable, Equatable, Encodable {
         }
     }
 
-    public struct MemberAnswer: Sendable, Equatable, Encodable {
+    public struct MemberPollResult: Sendable, Equatable, Encodable {
         /// The address of the member's HTTP API.
         public var api: String
         /// Whether the member responded to the last poll.
@@ -95,11 +95,11 @@ public struct ProxyStatus: Sendable, Equatable, Encodable {
     public var reason: String?
     /// The databases that receive reads. If empty, reads go to the database that receives writes.
     public var reads: [Backend]
-    public var members: [MemberAnswer]
+    public var members: [MemberPollResult]
 
     public init(
         version: String, clients: ClientConnections, writes: Backend?, reason: String?, reads: [Backend],
-        members: [MemberAnswer]
+        members: [MemberPollResult]
     ) {
         self.version = version
         self.clients = clients

@@ -49,7 +49,7 @@ public struct TokenRecord: Sendable, Hashable {
     /// Whether the record may be deleted: the token has long expired, so it is harmless if a member that was offline
     /// sends it again.
     func isPastRetention(at now: Date) -> Bool {
-        expires.map { $0.addingTimeInterval(TokenBook.retentionSeconds) <= now } ?? false
+        expires.map { $0.addingTimeInterval(TokenRegistry.retentionSeconds) <= now } ?? false
     }
 
     /// Whether `name` is a valid token name: 1 to 64 letters, digits, hyphens, underscores or dots.

@@ -20,11 +20,11 @@ package struct APITokenFile: Sendable {
     package init(dataDirectory: String) { folder = dataDirectory + "/api" }
 
     /// Empty when there is none.
-    package func read(now: Date = Date()) throws(AgentError) -> TokenBook {
-        guard let stamp = FileStatus(path) else { return TokenBook() }
+    package func read(now: Date = Date()) throws(AgentError) -> TokenRegistry {
+        guard let stamp = FileStatus(path) else { return TokenRegistry() }
         guard stamp.bytes <= Self.bytesMax else { throw AgentError("\(path) is larger than any list of tokens") }
         do {
-            return try TokenBook(try Data(contentsOf: URL(fileURLWithPath: path)), now: now)
+            return try TokenRegistry(try Data(contentsOf: URL(fileURLWithPath: path)), now: now)
         } catch let error as DecodingError {
             throw AgentError(
                 "\(path) is not a list of tokens (\(error)); bring back a copy of another member's, or remove it")
@@ -36,8 +36,8 @@ package struct APITokenFile: Sendable {
 
     /// Reads it, lets `body` change it, and writes it if that changed anything; nobody else does meanwhile.
     package func update<Value>(
-        now: Date = Date(), _ body: (inout TokenBook) throws -> Value
-    ) throws -> (value: Value, book: TokenBook, stamp: FileStatus?) {
+        now: Date = Date(), _ body: (inout TokenRegistry) throws -> Value
+    ) throws -> (value: Value, book: TokenRegistry, stamp: FileStatus?) {
         _ = try CertificateFolder(folder)
         let lock = try takeLock()
         defer { close(lock) }

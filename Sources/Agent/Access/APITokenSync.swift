@@ -12,7 +12,7 @@ import WANLink
 /// finds another one than its own sends all it has. Takes changes of the file without a restart.
 @NodeLoop
 final class APITokenSync {
-    nonisolated let directory: TokenDirectory
+    nonisolated let directory: SharedTokenRegistry
     private let file: APITokenFile
     private let network: PeerNetwork
     private let threads: NIOThreadPool
@@ -38,7 +38,7 @@ final class APITokenSync {
         self.network = network
         self.threads = threads
         self.logger = logger
-        directory = TokenDirectory(book)
+        directory = SharedTokenRegistry(book)
         seen = stamp
         fingerprint = book.fingerprint
         records = book.records
@@ -59,12 +59,12 @@ final class APITokenSync {
 
     /// What was read or made on another thread.
     private struct Known: Sendable {
-        var book: TokenBook
+        var book: TokenRegistry
         var stamp: FileStatus?
         var fingerprint: String
         var payload: ByteBuffer?
 
-        init(_ book: TokenBook, _ stamp: FileStatus?) throws {
+        init(_ book: TokenRegistry, _ stamp: FileStatus?) throws {
             self.book = book
             self.stamp = stamp
             fingerprint = book.fingerprint
@@ -85,7 +85,7 @@ final class APITokenSync {
         guard !isBusy else { return queued[peer] = bytes }
         let file = file
         run { () throws -> Known? in
-            let theirs = try TokenBook(Data(bytes.readableBytesView), now: Date())
+            let theirs = try TokenRegistry(Data(bytes.readableBytesView), now: Date())
             let updated = try file.update { $0.merge(theirs.records, now: Date()) }
             return try Known(updated.book, updated.stamp)
         }

@@ -22,14 +22,14 @@ final class NodeCredentials: NodeComponent {
     private let reloader: FileReloader
     let apiTokens: APITokenSync
     /// For requests that members pass on to each other's API.
-    nonisolated let passes: MemberPasses
+    nonisolated let passes: MemberAuthenticator
 
     init(_ environment: NodeEnvironment, network: PeerNetwork, removed: RemovedMembers, tls: ServiceTLS) throws {
         self.network = network
         self.removed = removed
         self.tls = tls
         self.environment = environment
-        passes = MemberPasses(own: environment.identity.number.rawValue)
+        passes = MemberAuthenticator(own: environment.identity.number.rawValue)
         let (configuration, threads, logger) = (environment.configuration, environment.threads, environment.logger)
         certificates = MemberCertificate(configuration, network: network, threads: threads, logger: logger)
         reloader = FileReloader(logger: logger)

@@ -66,9 +66,9 @@ final class NodeInformation: ClusterInformation {
         }
     }
 
-    func readPlaces() async -> ReadPlaces {
+    func readTargets() async -> ReadTargets {
         let state = await node.reading
-        var places = ReadPlaces(
+        var places = ReadTargets(
             here: state.isReadable ? queries : nil, leads: state.leads, reason: state.reason)
         places.leader = state.leader.map { ForwardTarget($0, secret: secret) }
         return places

@@ -7,11 +7,11 @@ import WANLink
 
 /// What `/status` says of the lines to the other members.
 extension Node {
-    var linkRecords: [LinkRecord] {
+    var linkRecords: [ReplicationLinkStatus] {
         let catchUps = flow.catchUps
         return cluster.membership.members.compactMap { member in
             guard let link = peers.linkState(of: member.number) else { return nil }
-            return LinkRecord(
+            return ReplicationLinkStatus(
                 peer: member.id, state: state(of: link, to: member.number),
                 rttMS: link.roundTrip.map { ($0 / .microseconds(1)).rounded() / 1_000 },
                 compression: link.compressionLevel == nil ? "none" : "zstd", level: link.compressionLevel,
@@ -24,7 +24,7 @@ extension Node {
         }
     }
 
-    private func state(of link: LinkState, to peer: NodeNumber) -> LinkRecord.State {
+    private func state(of link: LinkState, to peer: NodeNumber) -> ReplicationLinkStatus.State {
         if cluster.progress(of: peer)?.state == .needsProvision { return .needsProvision }
         if link.connectedSince == nil { return .down }
         if !link.peerObstacle.isEmpty { return .paused }
@@ -51,7 +51,7 @@ extension Node {
     }
 
     /// What the leader says of this node's own way to the end of the log.
-    var ownCatchUp: CatchUp? {
+    var ownCatchUp: CatchUpProgress? {
         cluster.leader.flatMap { cluster.recentReport(of: $0) }?.catchUps?["\(identity.number)"]
     }
 

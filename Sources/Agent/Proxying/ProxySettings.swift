@@ -22,8 +22,9 @@ enum ProxySettings {
         let loops = max(1, System.coreCount)
         settings.poolMax = (proxy.pool + loops - 1) / loops
         settings.proxyProtocolNetworks = proxy.proxyProtocolNetworks.compactMap { IPNetwork($0) }
-        settings.tellsClientAddress = proxy.proxyProtocolToServer
-        settings.databasesTakeHeaders = configuration.database.managed && configuration.replication.mode == .quorum
+        settings.sendsProxyHeader = proxy.proxyProtocolToServer
+        settings.databasesAcceptProxyHeader =
+            configuration.database.managed && configuration.replication.mode == .quorum
         settings.requiresBinlog = configuration.replication.mode == .quorum
         settings.allowsStaleReads = proxy.staleReads == .allow
         (settings.tls, settings.requiresTLS) = (tls.certificates[.proxy], proxy.tlsRequired)

@@ -19,7 +19,7 @@ struct TunnelDialler: BackendDialler {
             return direct.connect(to: address, on: eventLoop, initializer: initializer)
         }
         return network.openTunnel(to: member, on: eventLoop, initializer: initializer) { channel, seen in
-            channel.pipeline.fireUserInboundEventTriggered(DatabaseSees(address: seen))
+            channel.pipeline.fireUserInboundEventTriggered(DatabaseVisibleAddress(address: seen))
         }
     }
 }

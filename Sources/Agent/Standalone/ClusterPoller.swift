@@ -64,12 +64,12 @@ final class ClusterPoller: Service {
     }
 
     /// The members that it knows, and whether they answer.
-    var members: [ProxyStatus.MemberAnswer] {
+    var members: [ProxyStatus.MemberPollResult] {
         state.withLock { state in
             state.known.sorted().map { member in
                 let complaint = state.complaints[member]
                 let hasAnswered = complaint == nil && state.table.hasAnswered(member)
-                return ProxyStatus.MemberAnswer(
+                return ProxyStatus.MemberPollResult(
                     api: member, answers: hasAnswered, reason: hasAnswered ? nil : complaint ?? "not asked yet")
             }
         }

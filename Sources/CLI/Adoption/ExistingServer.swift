@@ -122,7 +122,7 @@ struct ExistingServer {
         ).rows.compactMap { $0[0] }
     }
 
-    func tablesOutsideInnoDB() throws -> [ForeignTable] { try DatabaseProbe.nonTransactionalTables(session) }
+    func tablesOutsideInnoDB() throws -> [NonInnoDBTable] { try DatabaseProbe.nonTransactionalTables(session) }
 
     /// The options of its option files and its command line.
     func startOptions() -> [OptionLine] {

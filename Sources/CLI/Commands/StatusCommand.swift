@@ -136,7 +136,7 @@ enum StatusReport {
 enum LinksReport {
     private static let barWidth = 20
 
-    static func line(_ link: LinkRecord) -> String {
+    static func line(_ link: ReplicationLinkStatus) -> String {
         var parts = ["\(link.peer): \(link.state.rawValue)"]
         if let rtt = link.rttMS { parts.append("\(rtt) ms") }
         if link.streams > 1 { parts.append("\(link.streams) streams") }
@@ -150,7 +150,7 @@ enum LinksReport {
     }
 
     /// `[########            ] 41 %, 12345 entries (512 MB) to go at 11 MB/s, about 46 s`
-    static func progress(_ catchUp: CatchUp) -> String {
+    static func progress(_ catchUp: CatchUpProgress) -> String {
         let done = Int((catchUp.fractionDone * Double(barWidth)).rounded(.down))
         let bar = String(repeating: "#", count: done) + String(repeating: " ", count: barWidth - done)
         return "[\(bar)] \(Int(catchUp.fractionDone * 100)) %, \(catchUp.description)"

@@ -48,7 +48,7 @@ struct TokenCommand: ParsableCommand {
                 .map { now.addingTimeInterval(Double($0)) }
             guard let role = APIRole(rawValue: role) else { return }
             let name = name ?? "\(role.rawValue)-\(String(UInt32.random(in: 0 ... .max), radix: 16))"
-            let made = try TokenCommand.change(file) { book throws(TokenBook.Refusal) in
+            let made = try TokenCommand.change(file) { book throws(TokenRegistry.Refusal) in
                 try book.create(name: name, role: role, expires: end, now: now)
             }
             if json {
@@ -97,7 +97,7 @@ struct TokenCommand: ParsableCommand {
         func run() throws {
             let file = APITokenFile(dataDirectory: try options.load().node.dataDirectory)
             let now = Date()
-            let revoked = try TokenCommand.change(file) { book throws(TokenBook.Refusal) in
+            let revoked = try TokenCommand.change(file) { book throws(TokenRegistry.Refusal) in
                 try book.revoke(name, now: now)
             }
             if json { return try ShownToken.printJSON(revoked.map { ShownToken($0, now: now) }) }
@@ -107,7 +107,7 @@ struct TokenCommand: ParsableCommand {
 
     /// Changes the file; what goes wrong becomes a sentence.
     private static func change<Value>(
-        _ file: APITokenFile, _ body: (inout TokenBook) throws(TokenBook.Refusal) -> Value
+        _ file: APITokenFile, _ body: (inout TokenRegistry) throws(TokenRegistry.Refusal) -> Value
     ) throws(CommandFailure) -> Value {
         do { return try file.update(body).value } catch let failure as CommandFailure {
             throw failure

@@ -46,7 +46,7 @@ struct LocalAPI: Sendable {
         do { bytes = try body.map { ByteBuffer(bytes: try JSONEncoder().encode($0)) } ?? ByteBuffer() } catch {
             throw CommandFailure("this cannot be asked: \(error)")
         }
-        func ask(_ place: APICaller.Place, token: String?) async throws -> Data {
+        func ask(_ place: APICaller.Endpoint, token: String?) async throws -> Data {
             let headers = [
                 "accept": "application/json", "content-type": body == nil ? nil : "application/json",
                 "authorization": token.map { "Bearer \($0)" },

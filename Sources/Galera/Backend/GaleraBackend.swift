@@ -217,7 +217,7 @@ package final class GaleraBackend: DatabaseBackend, NodeComponent {
         }
     }
 
-    package var resultSettings: ResultSettings? { bridge.resultSettings }
+    package var resultSettings: QueryResultSettings? { bridge.resultSettings }
 
     package var writableAddress: BackendAddress? { bridge.writableNode.map { .tcp(host: $0.host, port: $0.port) } }
 

@@ -275,7 +275,7 @@ extension BridgeDriver {
     }
 
     /// Of the node that this host's proxy uses.
-    package var resultSettings: ResultSettings? {
+    package var resultSettings: QueryResultSettings? {
         guard case .following(.running(let id)) = bridge.state else { return site.chosen?.observation?.resultSettings }
         return site[id].observation?.resultSettings
     }

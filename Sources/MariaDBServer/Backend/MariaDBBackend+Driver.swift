@@ -61,7 +61,7 @@ extension MariaDBBackend: DatabaseDriverDelegate, RoleExecutor {
     package var isOnlyDatabase: Bool { cluster.isOnlyDatabase }
     package var clusterEraStart: LSN? { cluster.leader.flatMap { cluster.reports[$0]?.content.eraStart } }
 
-    package func databaseHasForeignTables(_ tables: [ForeignTable]) {
+    package func databaseHasForeignTables(_ tables: [NonInnoDBTable]) {
         let names = tables.prefix(10).map(\.description).joined(separator: ", ")
         logger.warning(
             "tables outside InnoDB are not held back until the quorum, nor undone after a crash; convert them to InnoDB",

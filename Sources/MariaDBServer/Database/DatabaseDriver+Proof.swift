@@ -50,7 +50,7 @@ extension DatabaseDriver {
                 if isTrusted {
                     for error in try await threads.runIfActive({ try replay.runWhatIsPossible(repairs) }) {
                         logger.critical(
-                            "a confirmed change may be missing, and cannot be repeated: \(ServerMessage.withoutLiterals(error.message))"
+                            "a confirmed change may be missing, and cannot be repeated: \(ErrorRedaction.withoutLiterals(error.message))"
                         )
                     }
                 } else {
@@ -61,7 +61,7 @@ extension DatabaseDriver {
                 try await dropHalfFilledTables()
                 return needsCopy(
                     .missingWrites,
-                    "it was killed, and lacks changes that are in its binary log; repeating them failed: \(ServerMessage.withoutLiterals(error.message))"
+                    "it was killed, and lacks changes that are in its binary log; repeating them failed: \(ErrorRedaction.withoutLiterals(error.message))"
                 )
             }
             records.halfFilledTables = []

@@ -182,6 +182,6 @@ extension Log {
         guard let lsn = try locate(gtid),
             let entry = try read(from: lsn, bytesMax: 1).first?.entries().first(where: { $0.gtid == gtid })
         else { return false }
-        return entry.kind == .transaction && StatementTransaction.isWhole(entry.body)
+        return entry.kind == .transaction && StatementBasedTransaction.isWhole(entry.body)
     }
 }

@@ -55,7 +55,7 @@ package final class Rebuild: NodeComponent {
         self.driver = driver
     }
 
-    package var progress: RebuildRecord? { shown.progress.withLock { $0?.record() } }
+    package var progress: MemberRebuildStatus? { shown.progress.withLock { $0?.record() } }
     var isDue: Bool { ContinuousClock.now >= notBefore }
 
     /// An administrator may have a good database replaced. While it still runs, the request is given up if this host cannot take the

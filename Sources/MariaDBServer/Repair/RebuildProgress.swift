@@ -48,17 +48,17 @@ struct RebuildProgress: Sendable {
         return UInt64(Double(copiedBytes - first.bytes) / seconds)
     }
 
-    func record(at now: ContinuousClock.Instant = .now) -> RebuildRecord {
+    func record(at now: ContinuousClock.Instant = .now) -> MemberRebuildStatus {
         let left = totalBytes > copiedBytes ? totalBytes - copiedBytes : 0
         let rate = bytesPerSecond(at: now)
-        return RebuildRecord(
+        return MemberRebuildStatus(
             phase: failure == nil ? phase.rawValue : "failed", donor: donor, bytesCopied: copiedBytes,
             bytesTotal: totalBytes, bytesPerSecond: rate,
             secondsLeft: phase == .copying && rate > 0 ? Double(left) / Double(rate) : nil, failure: failure)
     }
 }
 
-extension RebuildRecord {
+extension MemberRebuildStatus {
     /// `copying from db2: 1,200 of 5,000 MB at 110 MB/s, about 35 s left`
     package var description: String {
         switch phase {

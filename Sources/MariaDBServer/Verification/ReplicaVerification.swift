@@ -73,10 +73,10 @@ package final class ReplicaVerification: RowComparison, NodeComponent {
     }
 
     /// Called for each definition that this leader captures.
-    package func defined(_ definition: LoggedDefinition) {
+    package func defined(_ definition: LoggedDDLStatement) {
         if work != nil, definedWords.count < Self.wordsMax { definedWords.formUnion(Self.words(definition.text)) }
         let dialect = SQLDialect(sqlMode: definition.sqlMode)
-        guard let found = UnrepeatableDefinition(definition.text, dialect: dialect) else { return }
+        guard let found = NondeterministicDDL(definition.text, dialect: dialect) else { return }
         let table = "\(found.schema ?? definition.schema).\(found.table)"
         suspects[table] = .now
         environment.logger.notice(

@@ -1,17 +1,27 @@
+import ClusterCore
 import Cryptography
 
-/// `mysql_native_password`: the reply is SHA1(password) XOR SHA1(salt + SHA1(SHA1(password))), empty for an empty password.
+/// A MariaDB account. An empty password also serves for accounts that log in with `unix_socket`.
+public struct Credentials: Sendable, Hashable {
+    public var user: String
+    public var password: String
+
+    public init(user: String, password: String = "") {
+        self.user = user
+        self.password = password
+    }
+}
+
+/// `mysql_native_password`: the reply is SHA1(password) XOR SHA1(salt + SHA1(SHA1(password))), empty for an empty
+/// password.
 package enum NativePassword {
     package static let plugin = "mysql_native_password"
 
     package static func reply(password: String, salt: [UInt8]) -> [UInt8] {
-        guard !password.isEmpty else { return [] }
-        let once = sha1(Array(password.utf8))
-        let mask = sha1(salt + sha1(once))
-        return zip(once, mask).map { $0 ^ $1 }
+        password.isEmpty ? [] : reply(passwordDigest: sha1(Array(password.utf8)), salt: salt)
     }
 
-    /// Whether `reply` was made from `password` and `salt`; takes the same time wherever they differ.
+    /// Whether `reply` was computed from `password` and `salt`. The comparison takes constant time.
     package static func verify(reply: [UInt8], password: String, salt: [UInt8]) -> Bool {
         let expected = self.reply(password: password, salt: salt)
         guard expected.count == reply.count else { return false }
@@ -20,17 +30,16 @@ package enum NativePassword {
 
     /// 20 random bytes from 1 to 127, as servers send them: some clients stop at a NUL.
     package static func makeSalt() -> [UInt8] {
-        var generator = SystemRandomNumberGenerator()
-        return (0..<HandshakeV10.saltBytes).map { _ in UInt8.random(in: 1...127, using: &generator) }
+        (0..<HandshakeV10.saltBytes).map { _ in UInt8.random(in: 1...127) }
     }
 
-    /// The reply of someone who knows SHA1(password) alone, as a proxy does that has seen the client's.
+    /// Computes the scramble from SHA1(password) alone, which the proxy recovers from the client's login.
     package static func reply(passwordDigest: [UInt8], salt: [UInt8]) -> [UInt8] {
         zip(passwordDigest, sha1(salt + sha1(passwordDigest))).map { $0 ^ $1 }
     }
 
-    /// SHA1(password), recovered from a client's reply with the stored SHA1(SHA1(password)); nil when the reply was made
-    /// from another password. Takes the same time wherever they differ.
+    /// Recovers SHA1(password) from a client's scramble and the stored SHA1(SHA1(password)); nil if the password is
+    /// wrong. The comparison takes constant time.
     package static func passwordDigest(reply: [UInt8], stored: [UInt8], salt: [UInt8]) -> [UInt8]? {
         guard reply.count == 20, stored.count == 20 else { return nil }
         let digest = zip(reply, sha1(salt + stored)).map { $0 ^ $1 }
@@ -38,23 +47,18 @@ package enum NativePassword {
         return difference == 0 ? digest : nil
     }
 
-    /// What MariaDB's clients of 11.4 and later accept instead of a certificate that an authority has signed: the server shows that
-    /// it knows the password and has sent this certificate. It comes as the message in the OK of the login.
+    /// The proof that MariaDB clients from 11.4 on accept instead of a CA-signed certificate: it shows that the server
+    /// knows the password hash and sent this certificate. It is the info message of the login's OK packet.
     ///
-    /// - Parameter certificate: the SHA-256 of its DER form.
+    /// - Parameter certificate: The SHA-256 of the certificate's DER form.
     package static func proof(stored: [UInt8], salt: [UInt8], certificate: [UInt8]) -> String {
-        "\u{1}" + hexadecimal(Digest.sha256(stored, salt, certificate))
+        "\u{1}" + Digest.sha256(stored, salt, certificate).hex.uppercased()
     }
 
     package static func stored(passwordDigest: [UInt8]) -> [UInt8] { sha1(passwordDigest) }
 
-    /// As the server stores it, and its function `PASSWORD` gives it.
-    package static func stored(_ password: String) -> String { "*" + hexadecimal(sha1(sha1(Array(password.utf8)))) }
-
-    private static func hexadecimal(_ bytes: [UInt8]) -> String {
-        let digits = Array("0123456789ABCDEF")
-        return String(bytes.flatMap { [digits[Int($0 >> 4)], digits[Int($0 & 15)]] })
-    }
+    /// The password hash as the server stores it, and as `PASSWORD()` returns it.
+    package static func stored(_ password: String) -> String { "*" + sha1(sha1(Array(password.utf8))).hex.uppercased() }
 
     private static func sha1(_ bytes: [UInt8]) -> [UInt8] { Digest.sha1(bytes) }
 }

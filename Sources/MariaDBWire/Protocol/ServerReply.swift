@@ -1,10 +1,10 @@
 import NIOCore
 
-/// An ERR packet: MariaDB's own account of a failure.
-public struct ServerError: Error, Equatable, Sendable, CustomStringConvertible {
+/// An ERR packet: an error as MariaDB reports it.
+public struct ServerError: Error, Equatable, Sendable, CustomStringConvertible, PacketEncodable {
     /// MariaDB's errno, for example 1045.
     public let code: UInt16
-    /// Five characters, `HY000` when the server gave none.
+    /// The five-character SQLSTATE; `HY000` if the server sent none.
     public let sqlState: String
     public let message: String
 
@@ -21,9 +21,9 @@ public struct ServerError: Error, Equatable, Sendable, CustomStringConvertible {
         var bytes = payload
         guard bytes.readInteger(as: UInt8.self) == 0xFF,
             let code = bytes.readInteger(endianness: .little, as: UInt16.self)
-        else { throw WireError(.malformed("ERR packet")) }
+        else { throw WireError.malformed("ERR packet") }
         self.code = code
-        if bytes.getInteger(at: bytes.readerIndex, as: UInt8.self) == UInt8(ascii: "#"), bytes.readableBytes >= 6 {
+        if bytes.firstByte == UInt8(ascii: "#"), bytes.readableBytes >= 6 {
             bytes.moveReaderIndex(forwardBy: 1)
             sqlState = bytes.readString(length: 5) ?? "HY000"
         } else {
@@ -41,42 +41,22 @@ public struct ServerError: Error, Equatable, Sendable, CustomStringConvertible {
     }
 }
 
-/// The first byte tells what an answer is.
-enum ServerReply: Equatable {
-    case ok
-    case error(ServerError)
-    /// Also the end of a result set's columns or rows.
-    case eof
-    /// Whatever else: a column count, a row, an event.
-    case other
-
-    init(_ payload: ByteBuffer) throws(WireError) {
-        guard let first = payload.getInteger(at: payload.readerIndex, as: UInt8.self) else {
-            throw WireError(.malformed("empty answer"))
-        }
-        switch first {
-        case 0x00: self = .ok
-        case 0xFF: self = .error(try ServerError(payload))
-        case 0xFE where payload.readableBytes < 9: self = .eof
-        default: self = .other
-        }
-    }
-
-    /// An OK packet that says nothing: no rows, autocommit.
-    static func writeOK(to buffer: inout ByteBuffer) { buffer.writeBytes([0x00, 0x00, 0x00, 0x02, 0x00, 0x00, 0x00]) }
-    static func writeEOF(to buffer: inout ByteBuffer) { buffer.writeBytes([0xFE, 0x00, 0x00, 0x02, 0x00]) }
+/// The payloads of minimal OK and EOF packets: no affected rows, no warnings, autocommit on.
+enum ServerReply {
+    static let ok = ByteBuffer(bytes: [0x00, 0x00, 0x00, 0x02, 0x00, 0x00, 0x00])
+    static let eof = ByteBuffer(bytes: [0xFE, 0x00, 0x00, 0x02, 0x00])
 }
 
 /// The server asks for another authentication method: 0xFE, the plugin's name, its data.
-package struct AuthenticationSwitch: Equatable {
+package struct AuthenticationSwitch: Equatable, PacketEncodable {
     package var plugin: String
     package var data: [UInt8]
 
     package init(_ payload: ByteBuffer) throws(WireError) {
         var bytes = payload
-        guard bytes.readInteger(as: UInt8.self) == 0xFE else { throw WireError(.malformed("authentication switch")) }
+        guard bytes.readInteger(as: UInt8.self) == 0xFE else { throw WireError.malformed("authentication switch") }
         guard let plugin = bytes.readNullTerminatedSlice() else {
-            throw WireError(.unexpected("request for the password format of before MySQL 4.1"))
+            throw WireError.unexpected("request for the password format of before MySQL 4.1")
         }
         self.plugin = String(buffer: plugin)
         data = Array(buffer: bytes)
@@ -93,5 +73,105 @@ package struct AuthenticationSwitch: Equatable {
         buffer.writeNullTerminatedString(plugin)
         buffer.writeBytes(data)
         buffer.writeInteger(UInt8(0))
+    }
+}
+
+/// A small result set in the text protocol, as primary and replica exchange before a binlog dump. NULL is nil.
+struct TextResultSet: Equatable {
+    var columns: [String]
+    var rows: [[String?]]
+
+    /// The payloads of the result set's packets, including the EOF packets.
+    var payloads: [ByteBuffer] {
+        var count = ByteBuffer()
+        count.writeLengthEncodedInteger(UInt64(columns.count))
+        let definitions = columns.map { column in
+            var packet = Self.encode(["def", "", "", "", column, ""])
+            packet.writeInteger(UInt8(0x0C))
+            packet.writeInteger(UInt16(45), endianness: .little)
+            packet.writeInteger(UInt32(1024), endianness: .little)
+            packet.writeInteger(UInt8(0xFD))  // VAR_STRING
+            packet.writeInteger(UInt16(0), endianness: .little)
+            packet.writeInteger(UInt8(0))
+            packet.writeInteger(UInt16(0), endianness: .little)
+            return packet
+        }
+        return [count] + definitions + [ServerReply.eof] + rows.map(Self.encode) + [ServerReply.eof]
+    }
+
+    private static func encode(_ values: [String?]) -> ByteBuffer {
+        values.reduce(into: ByteBuffer()) { packet, value in
+            if let value { packet.writeLengthEncodedString(value) } else { packet.writeInteger(UInt8(0xFB)) }
+        }
+    }
+}
+
+/// Reads the response to one COM_QUERY, packet by packet.
+struct QueryResponseReader {
+    enum Answer: Equatable {
+        case rows(TextResultSet)
+        case error(ServerError)
+    }
+    private enum State {
+        case first
+        case columns(left: Int)
+        case columnsEnd
+        case rows
+    }
+    /// Result set limits, far above what a replication handshake needs. A peer that exceeds them is refused.
+    static let columnsMax = 64
+    static let rowsMax = 10_000
+
+    private var state = State.first
+    private var set = TextResultSet(columns: [], rows: [])
+
+    /// Consumes the next packet, and returns the result once it is complete. An OK packet is an empty result set.
+    mutating func receive(_ payload: ByteBuffer) throws(WireError) -> Answer? {
+        guard let first = payload.firstByte else { throw WireError.malformed("empty answer") }
+        if first == 0xFF { return .error(try ServerError(payload)) }
+        let isEOF = first == 0xFE && payload.readableBytes < 9
+        switch state {
+        case .first:
+            if first == 0x00 { return .rows(set) }
+            var bytes = payload
+            guard let count = bytes.readLengthEncodedInteger(), (1...UInt64(Self.columnsMax)).contains(count) else {
+                throw WireError.unexpected("answer to a query")
+            }
+            state = .columns(left: Int(count))
+        case .columns(let left):
+            set.columns.append(try Self.columnName(payload))
+            state = left > 1 ? .columns(left: left - 1) : .columnsEnd
+        case .columnsEnd:
+            guard isEOF else { throw WireError.malformed("result set: no EOF after the columns") }
+            state = .rows
+        case .rows:
+            if isEOF { return .rows(set) }
+            guard set.rows.count < Self.rowsMax else { throw WireError.unexpected("result set of many rows") }
+            set.rows.append(try row(payload))
+        }
+        return nil
+    }
+
+    private static func columnName(_ payload: ByteBuffer) throws(WireError) -> String {
+        var bytes = payload
+        for _ in 0..<4 where bytes.readLengthEncodedSlice() == nil { throw WireError.malformed("column") }
+        guard let name = bytes.readLengthEncodedString() else { throw WireError.malformed("column") }
+        return name
+    }
+
+    private func row(_ payload: ByteBuffer) throws(WireError) -> [String?] {
+        var bytes = payload
+        var values: [String?] = []
+        for _ in set.columns {
+            if bytes.firstByte == 0xFB {
+                bytes.moveReaderIndex(forwardBy: 1)
+                values.append(nil)
+            } else if let value = bytes.readLengthEncodedString() {
+                values.append(value)
+            } else {
+                throw WireError.malformed("row")
+            }
+        }
+        return values
     }
 }

@@ -1,13 +1,8 @@
 import ClusterCore
+import Glibc
 import Logging
 import NIOCore
 import TLS
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Darwin)
-    import Darwin
-#endif
 
 /// One connection to a ``BinlogServer``: login, commands, stream.
 final class ReplicaConnection: ChannelInboundHandler {
@@ -15,11 +10,11 @@ final class ReplicaConnection: ChannelInboundHandler {
 
     private enum State {
         case login(ServerLogin)
-        case commands(ReplicaCommands)
+        case commands(ReplicaCommandResponder)
         case streaming(BinlogReplicaSession)
         case closed
     }
-    /// A replica's packets are all short; what announces more is no replica.
+    /// The size limit for incoming packets. A real replica only sends short ones.
     private static let packetBytesMax = 64 * 1024
 
     private let server: BinlogServer
@@ -45,9 +40,7 @@ final class ReplicaConnection: ChannelInboundHandler {
 
     func channelActive(context: ChannelHandlerContext) {
         guard case .login(let login) = state else { return }
-        var greeting = ByteBuffer()
-        login.greeting.write(to: &greeting)
-        send([greeting], after: 255)
+        send([login.greeting.payload], after: 255)
         loginLimit = context.eventLoop.assumeIsolated().scheduleTask(in: TimeAmount(server.configuration.loginTimeout))
         {
             [self] in
@@ -97,30 +90,30 @@ final class ReplicaConnection: ChannelInboundHandler {
         case .login(var login):
             let step = try login.receive(packet.payload)
             state = .login(login)
-            try continueLogin(step, after: packet.sequence)
+            continueLogin(step, after: packet.sequence)
         case .commands(var commands):
             let reply = commands.receive(packet.payload, unixTime: time(nil))
             state = .commands(commands)
             answer(reply, after: packet.sequence)
         case .streaming:
-            // A replica that was not asked for acknowledgements may say goodbye.
-            if packet.payload.getInteger(at: packet.payload.readerIndex, as: UInt8.self) == Command.quit { close() }
+            // No semi-sync ACKs are requested, so the only packet to expect during the dump is COM_QUIT.
+            if packet.payload.firstByte == Command.quit { close() }
         case .closed: break
         }
     }
 
-    private func continueLogin(_ step: ServerLogin.Step, after sequence: UInt8) throws(WireError) {
+    private func continueLogin(_ step: ServerLogin.Step, after sequence: UInt8) {
         switch step {
         case .send(let payload): send([payload], after: sequence)
         case .encrypt: beginTLS()
         case .accepted:
-            state = .commands(ReplicaCommands(serverID: server.configuration.serverID))
-            sendOK(after: sequence)
+            state = .commands(ReplicaCommandResponder(serverID: server.configuration.serverID))
+            send([ServerReply.ok], after: sequence)
         case .refused(let error):
             let isExpected = NIODeadline.now() < server.expectsOldLoginUntil
             server.configuration.logger.log(
                 level: isExpected ? .debug : .warning, "the relay refuses a login: \(error)")
-            sendError(error, after: sequence)
+            send([error.payload], after: sequence)
             close()
         }
     }
@@ -138,20 +131,17 @@ final class ReplicaConnection: ChannelInboundHandler {
         if rest.readableBytes > 0 { pipeline.fireChannelRead(rest) }
     }
 
-    private func answer(_ reply: ReplicaCommands.Reply, after sequence: UInt8) {
+    private func answer(_ reply: ReplicaCommandResponder.Reply, after sequence: UInt8) {
         switch reply {
-        case .ok: sendOK(after: sequence)
-        case .rows(let set):
-            var payloads: [ByteBuffer] = []
-            set.write(allocator: channel.allocator) { payloads.append($0) }
-            send(payloads, after: sequence)
-        case .error(let error): sendError(error, after: sequence)
+        case .ok: send([ServerReply.ok], after: sequence)
+        case .rows(let set): send(set.payloads, after: sequence)
+        case .error(let error): send([error.payload], after: sequence)
         case .kill(let connectionID):
             if server.kill(connectionID) {
-                sendOK(after: sequence)
+                send([ServerReply.ok], after: sequence)
             } else {
                 let message = "Unknown thread id: \(connectionID)"
-                sendError(ServerError(code: 1094, sqlState: "HY000", message: message), after: sequence)
+                send([ServerError(code: 1094, sqlState: "HY000", message: message).payload], after: sequence)
             }
         case .stream(let request):
             let session = BinlogReplicaSession(
@@ -164,22 +154,75 @@ final class ReplicaConnection: ChannelInboundHandler {
         }
     }
 
-    private func sendOK(after sequence: UInt8) {
-        var payload = ByteBuffer()
-        ServerReply.writeOK(to: &payload)
-        send([payload], after: sequence)
-    }
-
-    private func sendError(_ error: ServerError, after sequence: UInt8) {
-        var payload = ByteBuffer()
-        error.write(to: &payload)
-        send([payload], after: sequence)
-    }
-
     private func send(_ payloads: [ByteBuffer], after sequence: UInt8) {
         var packets = channel.allocator.buffer(capacity: 256)
         var sequence = sequence &+ 1
         for payload in payloads { sequence = packets.writePacket(payload, sequence: sequence) }
         channel.writeAndFlush(packets, promise: nil)
+    }
+}
+
+/// The server side of a `mysql_native_password` login, without I/O. A client that chose another plugin is asked to
+/// switch.
+struct ServerLogin {
+    enum Step: Equatable {
+        /// Send this payload, the client answers.
+        case send(ByteBuffer)
+        /// Begin TLS. The client logs in inside it.
+        case encrypt
+        case accepted
+        case refused(ServerError)
+    }
+    private enum State {
+        case awaitingTLS
+        case greeted
+        case switched(user: String)
+    }
+
+    let credentials: Credentials
+    let greeting: HandshakeV10
+    private var state: State
+
+    init(_ credentials: Credentials, serverVersion: String, connectionID: UInt32, requiresTLS: Bool = false) {
+        self.credentials = credentials
+        state = requiresTLS ? .awaitingTLS : .greeted
+        let capabilities: Capabilities = [
+            .longPassword, .connectWithDatabase, .protocol41, .transactions, .secureConnection,
+            .pluginAuthentication, .connectAttributes, .lengthEncodedAuthentication,
+        ]
+        greeting = HandshakeV10(
+            // MariaDB clients of all releases strip the "5.5.5-" prefix and read the rest as the version.
+            serverVersion: "5.5.5-" + serverVersion, connectionID: connectionID, salt: NativePassword.makeSalt(),
+            capabilities: requiresTLS ? capabilities.union(.tls) : capabilities, plugin: NativePassword.plugin)
+    }
+
+    mutating func receive(_ payload: ByteBuffer) throws(WireError) -> Step {
+        switch state {
+        case .awaitingTLS:
+            guard HandshakeResponse.isTLSRequest(payload) else {
+                return .refused(
+                    ServerError(code: 3159, sqlState: "HY000", message: "The relay requires TLS (relay.tls)"))
+            }
+            state = .greeted
+            return .encrypt
+        case .greeted:
+            let response = try HandshakeResponse(payload)
+            guard response.plugin == nil || response.plugin == NativePassword.plugin else {
+                state = .switched(user: response.user)
+                return .send(AuthenticationSwitch(plugin: NativePassword.plugin, data: greeting.salt).payload)
+            }
+            return verify(user: response.user, reply: response.authentication)
+        case .switched(let user): return verify(user: user, reply: Array(buffer: payload))
+        }
+    }
+
+    private func verify(user: String, reply: [UInt8]) -> Step {
+        let isPassword = NativePassword.verify(reply: reply, password: credentials.password, salt: greeting.salt)
+        guard isPassword, user == credentials.user else {
+            return .refused(
+                ServerError(
+                    code: 1045, sqlState: "28000", message: "Access denied for user '\(user.prefix(80))' to the relay"))
+        }
+        return .accepted
     }
 }

@@ -1,7 +1,7 @@
 /// Why a ``BinlogSource`` could not be opened, or ended.
 public struct BinlogSourceError: Error, Sendable, Equatable, CustomStringConvertible {
     public enum Code: String, Sendable, Hashable {
-        /// Nothing listens there, or the name does not resolve.
+        /// Nothing listens at the server's address, or its name does not resolve.
         case cannotConnect
         /// The server took the connection and did not answer in time, or fell silent later.
         case timedOut
@@ -23,7 +23,8 @@ public struct BinlogSourceError: Error, Sendable, Equatable, CustomStringConvert
         case positionPurged
         /// The server has never had the GTID of the start position.
         case positionUnknown
-        /// The server has other transactions with the same or higher sequence numbers.
+        /// The server's history has diverged from the start position: it has different transactions with the same or
+        /// higher sequence numbers.
         case positionDiverged
         /// An event is larger than any binlog stream carries.
         case eventTooLarge
@@ -41,7 +42,7 @@ public struct BinlogSourceError: Error, Sendable, Equatable, CustomStringConvert
 
     public let code: Code
     public let message: String
-    /// The server's own words, when it gave some.
+    /// The server's ERR packet, if it sent one.
     public let server: ServerError?
 
     init(_ code: Code, _ message: String, server: ServerError? = nil) {
@@ -50,14 +51,12 @@ public struct BinlogSourceError: Error, Sendable, Equatable, CustomStringConvert
         self.server = server
     }
 
-    init(_ error: WireError) { self.init(.protocolViolation, error.description) }
-
     public var description: String {
         let words = server.map { ": \($0)" } ?? ""
         return "\(message)\(words). \(remedy)"
     }
 
-    /// What to do about it.
+    /// Advice to the operator on how to fix the error.
     public var remedy: String {
         switch code {
         case .cannotConnect: "Check that mariadbd runs and listens at this address"
@@ -69,15 +68,16 @@ public struct BinlogSourceError: Error, Sendable, Equatable, CustomStringConvert
         case .privilegeMissing: "GRANT REPLICATION SLAVE, REPLICATION MASTER ADMIN ON *.* to the account"
         case .binlogOff: "Start the server with log_bin and log_slave_updates"
         case .checksumsOff: "SET GLOBAL binlog_checksum=CRC32, and start after the files written before that"
-        case .semiSyncRefused: "Use a MariaDB server that knows semi-sync replication (10.3 or later)"
+        case .semiSyncRefused: "Use a MariaDB server that supports semi-sync replication (10.3 or later)"
         case .positionPurged: "Keep the server's binary logs for longer (binlog_expire_logs_seconds)"
         case .positionUnknown: "The server lacks transactions of the log: refill or provision it before it leads"
-        case .positionDiverged: "The server has transactions that the log has not: export them and provision it anew"
+        case .positionDiverged: "The server has transactions missing from the log: export them and provision it again"
         case .eventTooLarge:
             "A statement has changed a row of more than 1 GB, which cannot be replicated: store smaller values"
         case .replaced: "Give each replica its own server id and run one agent for each server"
-        case .corruptEvent: "Connect again; if it stays, run mariadb-binlog --verify-binlog-checksum on the file"
-        case .protocolViolation: "Connect again; if it stays, report it with the server's version"
+        case .corruptEvent:
+            "Connect again; if the error persists, run mariadb-binlog --verify-binlog-checksum on the file"
+        case .protocolViolation: "Connect again; if the error persists, report it with the server's version"
         case .serverError: "See the server's error log"
         case .disconnected: "Connect again at the committed position"
         }
@@ -99,13 +99,13 @@ extension BinlogSourceError {
         switch error.code {
         case 1045, 1142, 1227: .init(.privilegeMissing, "the account may not replicate", server: error)
         case 1236: .init(fatalReadCode(error.message), "the server cannot send its binlog", server: error)
-        case 1595, 4052: .init(.replaced, "another replica took this one's place", server: error)
+        case 1595, 4052: .init(.replaced, "another replica connected with the same server id", server: error)
         case 1053, 1927: .init(.disconnected, "the server ended the stream", server: error)
         default: .init(.serverError, "the server ended the stream", server: error)
         }
     }
 
-    /// Errno 1236 says all of these; only the text tells them apart (sql/sql_repl.cc, mysql_binlog_send).
+    /// Errno 1236 covers many causes, which only its message distinguishes (sql/sql_repl.cc, mysql_binlog_send).
     private static func fatalReadCode(_ message: String) -> Code {
         if message.contains("max_allowed_packet") { return .eventTooLarge }
         if message.contains("diverged") { return .positionDiverged }
@@ -113,7 +113,12 @@ extension BinlogSourceError {
             return .positionUnknown
         }
         if message.contains("Could not find GTID state") || message.contains("purged") { return .positionPurged }
-        if message.contains("log is not open") || message.contains("Binary log is not open") { return .binlogOff }
+        if message.contains("log is not open") { return .binlogOff }
         return .serverError
     }
+}
+
+/// Evaluates a decoding step, and reports its failure as a protocol violation by the server.
+func decoding<Value>(_ step: @autoclosure () throws -> Value) throws(BinlogSourceError) -> Value {
+    do { return try step() } catch { throw BinlogSourceError(.protocolViolation, "\(error)") }
 }

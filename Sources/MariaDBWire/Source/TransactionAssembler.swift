@@ -1,16 +1,41 @@
 import ClusterCore
 import NIOCore
 
-/// Makes transactions of events. Fed by ``DumpStream`` with event bytes as they come; a burst's transactions share one
-/// buffer and are slices of it, made when the burst ends.
+/// A transaction as the server wrote it to its binlog, or a piece of one.
+public struct CapturedTransaction: Sendable, Equatable {
+    public typealias Part = CapturedTransactionPart
+
+    public let gtid: GTID
+    public let part: Part
+    /// The binlog file's name, without its folder.
+    public let file: String
+    /// The end offset in `file` of the last event that this fragment completes. Unlike `log_pos`, it is not truncated
+    /// to 32 bits.
+    public let endOffset: UInt64
+    /// The server holds this commit until ``BinlogSource/acknowledge(file:offset:)``. Only on `whole`, `last` and
+    /// `incident`.
+    public let ackWanted: Bool
+    /// The events as the server sent them, headers and checksums included, verified. Pieces may be cut inside an event;
+    /// all pieces together are the exact bytes. The first event is the GTID event; events that are not the
+    /// transaction's (ROTATE, FORMAT_DESCRIPTION, GTID_LIST, checkpoints, heartbeats) are not among them.
+    public let events: ByteBuffer
+    /// When the read that completed this part happened.
+    public let receivedAt: NIODeadline
+
+    /// Whether this is a DDL statement, or the first part of one.
+    public var isDDL: Bool { (part == .whole || part == .first) && GTIDEvent(events)?.flags.contains(.ddl) == true }
+}
+
+/// Assembles the event bytes from ``BinlogDumpDecoder`` into transactions. The transactions of one read burst are
+/// slices of a shared buffer, created when the burst ends.
 final class TransactionAssembler {
-    private struct Group {
+    private struct OpenTransaction {
         let gtid: GTID
         let isStandalone: Bool
-        /// Pieces that went out before.
+        /// How many fragments of the transaction were already emitted.
         var pieces = 0
     }
-    private struct Cut {
+    private struct Fragment {
         let gtid: GTID
         let part: CapturedTransaction.Part
         let file: String
@@ -19,21 +44,21 @@ final class TransactionAssembler {
         let range: Range<Int>
     }
 
-    /// What a burst's buffer begins with.
+    /// The bounds for the initial capacity of a read burst's buffer.
     private static let burstBytes = 4096...65536
 
     let fragmentBytesMax: Int
     private(set) var file = ""
     private(set) var offset: UInt64 = 0
 
-    private var group: Group?
-    /// Of the last transaction that ended.
+    private var group: OpenTransaction?
+    /// The GTID of the last completed transaction.
     private var lastGTID: GTID?
-    private var cuts: [Cut] = []
+    private var fragments: [Fragment] = []
     private var bytes: ByteBuffer
-    /// Where in `bytes` the uncut rest begins.
+    /// The offset in `bytes` at which the unfinished fragment starts.
     private var start: Int
-    /// Where in `bytes` the open event begins; meaningless once a cut went through it.
+    /// The offset in `bytes` of the current event; invalid once a fragment has ended inside it.
     private var eventStart: Int
     private let allocator: ByteBufferAllocator
 
@@ -46,30 +71,30 @@ final class TransactionAssembler {
     }
 
     var isInsideTransaction: Bool { group != nil }
-    var uncutBytes: Int { bytes.writerIndex - start }
+    var fragmentBytes: Int { bytes.writerIndex - start }
 
     // MARK: Events of transactions
 
     /// A new transaction begins with this GTID event, which is complete.
     func begin(_ event: GTIDEvent) throws(WireError) {
         if let group {
-            throw WireError(.unexpected("GTID \(event.gtid) before the end of \(group.gtid)"))
+            throw WireError.unexpected("GTID \(event.gtid) before the end of \(group.gtid)")
         }
-        group = Group(gtid: event.gtid, isStandalone: event.flags.contains(.standalone))
+        group = OpenTransaction(gtid: event.gtid, isStandalone: event.flags.contains(.standalone))
     }
 
-    /// An event of the open transaction (or its GTID event) begins. Cuts before it when it would not fit.
+    /// Starts an event of the open transaction. Ends the current fragment first if the event would not fit.
     func beginEvent(length: Int) {
-        if uncutBytes > 0, uncutBytes + length > fragmentBytesMax { cutPiece() }
+        if fragmentBytes > 0, fragmentBytes + length > fragmentBytesMax { endFragment() }
         eventStart = bytes.writerIndex
     }
 
-    /// Some bytes of the open event; cuts inside it when the fragment is full.
+    /// Appends bytes of the current event, and starts a new fragment whenever one is full.
     func append(_ part: UnsafeRawBufferPointer) {
         var rest = part[...]
         while !rest.isEmpty {
-            if uncutBytes >= fragmentBytesMax { cutPiece() }
-            let count = min(rest.count, fragmentBytesMax - uncutBytes)
+            if fragmentBytes >= fragmentBytesMax { endFragment() }
+            let count = min(rest.count, fragmentBytesMax - fragmentBytes)
             bytes.writeBytes(UnsafeRawBufferPointer(rebasing: rest.prefix(count)))
             rest = rest.dropFirst(count)
         }
@@ -78,9 +103,10 @@ final class TransactionAssembler {
     /// The open event's bytes; only for events that are shorter than a fragment.
     var openEvent: ByteBufferView { bytes.viewBytes(at: eventStart, length: bytes.writerIndex - eventStart)! }
 
-    /// The open event is complete.
+    /// Finishes the current event, and the transaction if this was its last.
     func endEvent(_ header: BinlogEventHeader, ackWanted: Bool) {
-        // From 11.4 on, only the first and the last event of a transaction say where they end, and 4 GiB may lie between them.
+        // Since MariaDB 11.4, only a transaction's first and last events have a log position, and they may be 4 GiB
+        // apart.
         if header.logPosition == 0 { offset += UInt64(header.length) } else { advance(to: header.logPosition) }
         guard let group, ends(group, header) else { return }
         cut(group.pieces == 0 ? .whole : .last, of: group, ackWanted: ackWanted)
@@ -88,32 +114,33 @@ final class TransactionAssembler {
         self.group = nil
     }
 
-    /// An INCIDENT event came behind a transaction. Those that belong to transactions before the start position say nothing new.
+    /// Reports an INCIDENT event that followed a transaction. Incidents before the start position are already known,
+    /// and ignored.
     func noteIncident(ackWanted: Bool) {
         guard group == nil, let lastGTID else { return }
-        cut(.incident, of: Group(gtid: lastGTID, isStandalone: false), ackWanted: ackWanted)
+        cut(.incident, of: OpenTransaction(gtid: lastGTID, isStandalone: false), ackWanted: ackWanted)
     }
 
-    private func ends(_ group: Group, _ header: BinlogEventHeader) -> Bool {
+    private func ends(_ group: OpenTransaction, _ header: BinlogEventHeader) -> Bool {
         if group.isStandalone { return header.type.endsStandaloneGroup }
         switch header.type {
         case .xid, .xaPrepare: return true
-        // COMMIT and ROLLBACK are short; a longer event may have been cut and need not be looked at.
+        // COMMIT and ROLLBACK events are short. A longer event may span fragments, and needs no check.
         case .query: return header.length < 512 && QueryEvent.isCommitOrRollback(openEvent)
         default: return false
         }
     }
 
-    private func cutPiece() {
+    private func endFragment() {
         guard var group else { return }
         cut(group.pieces == 0 ? .first : .middle, of: group, ackWanted: false)
         group.pieces += 1
         self.group = group
     }
 
-    private func cut(_ part: CapturedTransaction.Part, of group: Group, ackWanted: Bool) {
-        cuts.append(
-            Cut(
+    private func cut(_ part: CapturedTransaction.Part, of group: OpenTransaction, ackWanted: Bool) {
+        fragments.append(
+            Fragment(
                 gtid: group.gtid, part: part, file: file, endOffset: offset, ackWanted: ackWanted,
                 range: start..<bytes.writerIndex))
         start = bytes.writerIndex
@@ -121,7 +148,7 @@ final class TransactionAssembler {
 
     // MARK: Positions
 
-    /// The stream goes on in `file`. A transaction that is open was cut short by its server's death.
+    /// Continues in another binlog file. An open transaction was truncated by a server crash, and is discarded.
     func rotate(to file: String, position: UInt64) {
         abandon()
         self.file = file
@@ -144,21 +171,22 @@ final class TransactionAssembler {
         self.group = nil
     }
 
-    // MARK: Bursts
+    // MARK: Delivering a read burst
 
-    /// What was completed since the last call. Hands the buffer over and moves the uncut rest to a new one.
+    /// Returns the transactions and fragments completed since the last call. They keep the buffer; unfinished bytes
+    /// move to a new one.
     func take(now: NIODeadline) -> [CapturedTransaction] {
-        guard !cuts.isEmpty else { return [] }
+        guard !fragments.isEmpty else { return [] }
         let shared = bytes
-        let captured = cuts.map { cut in
+        let captured = fragments.map { cut in
             CapturedTransaction(
                 gtid: cut.gtid, part: cut.part, file: cut.file, endOffset: cut.endOffset, ackWanted: cut.ackWanted,
                 events: shared.getSlice(at: cut.range.lowerBound, length: cut.range.count) ?? ByteBuffer(),
                 receivedAt: now)
         }
-        cuts.removeAll(keepingCapacity: true)
-        let rest = uncutBytes
-        // As large as the last burst: whoever keeps one small transaction should not keep a large buffer with it.
+        fragments.removeAll(keepingCapacity: true)
+        let rest = fragmentBytes
+        // Size the new buffer like the last burst, so that retaining one small transaction does not pin a large buffer.
         let capacity = min(max(start, Self.burstBytes.lowerBound), Self.burstBytes.upperBound)
         bytes = allocator.buffer(capacity: max(capacity, rest))
         if rest > 0, let slice = shared.getSlice(at: start, length: rest) { bytes.writeImmutableBuffer(slice) }

@@ -94,7 +94,7 @@ public struct ReplicaChannel: Sendable, Hashable {
 
     private static func failure(_ errno: String?, _ message: String?) -> Failure? {
         guard let errno = errno.flatMap({ UInt32($0) }), errno != 0 else { return nil }
-        return Failure(errno: errno, message: ServerMessage.withoutLiterals(message ?? ""))
+        return Failure(errno: errno, message: ErrorRedaction.withoutLiterals(message ?? ""))
     }
 }
 

@@ -78,14 +78,14 @@ public enum DatabaseProbe {
     /// not undone after a crash. This opens every table definition, so call it rarely, and not while commits wait.
     public static func nonTransactionalTables(
         _ session: SQLSession, limit: Int = 100
-    ) throws(SQLError) -> [ForeignTable] {
+    ) throws(SQLError) -> [NonInnoDBTable] {
         try session.query(
             """
             SELECT TABLE_SCHEMA, TABLE_NAME, ENGINE FROM information_schema.TABLES \
             WHERE TABLE_TYPE IN ('BASE TABLE', 'SEQUENCE') AND ENGINE <> 'InnoDB' AND TABLE_SCHEMA NOT IN \
             ('mysql', 'sys', 'performance_schema', 'information_schema') LIMIT \(limit)
             """
-        ).rows.map { ForeignTable(schema: $0[0] ?? "", name: $0[1] ?? "", engine: $0[2] ?? "") }
+        ).rows.map { NonInnoDBTable(schema: $0[0] ?? "", name: $0[1] ?? "", engine: $0[2] ?? "") }
     }
 
     /// The longest time that a session has been blocked by FLUSH TABLES WITH READ LOCK or a backup lock; 0 if none is.
@@ -166,7 +166,7 @@ public enum DatabaseProbe {
 }
 
 /// A table whose storage engine is not InnoDB.
-public struct ForeignTable: Sendable, Hashable, CustomStringConvertible {
+public struct NonInnoDBTable: Sendable, Hashable, CustomStringConvertible {
     public var schema: String
     public var name: String
     public var engine: String

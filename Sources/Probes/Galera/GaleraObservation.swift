@@ -53,7 +53,7 @@ public struct GaleraObservation: Sendable, Hashable {
     public var writeSetRowsMax: UInt64 = 0
     public var filters: [ReplicationFilter] = []
     public var binlog = BinlogStatus.open
-    public var resultSettings: ResultSettings?
+    public var resultSettings: QueryResultSettings?
 
     public enum BinlogStatus: Sendable, Hashable {
         case open

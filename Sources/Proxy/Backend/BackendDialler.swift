@@ -2,26 +2,26 @@ import Channels
 import NIOCore
 import NIOPosix
 
-/// How connections to databases are made: by TCP, by a socket, or by whatever the agent offers for members that can't be reached so.
+/// Opens connections to databases: by TCP, by Unix socket, or through the agent's tunnel to another member.
 public protocol BackendDialler: Sendable {
-    /// - Parameter initializer: adds the handlers, before anything is read.
+    /// - Parameter initializer: Adds the channel handlers, before anything is read.
     func connect(
         to address: BackendAddress, on eventLoop: any EventLoop,
         initializer: @escaping @Sendable (any Channel) -> EventLoopFuture<Void>
     ) -> EventLoopFuture<any Channel>
 }
 
-/// Fired through a connection's pipeline, before the database's first bytes, where the database sees another address than the
-/// connection's own.
-public struct DatabaseSees: Sendable {
+/// A pipeline event with the source address that the database sees, if that is not the connection's local address. It
+/// is fired before the database's first bytes.
+public struct DatabaseVisibleAddress: Sendable {
     public var address: String
     public init(address: String) { self.address = address }
 
-    /// What MariaDB calls the host of those who come by its socket.
+    /// The host name that MariaDB assigns to clients of its Unix socket.
     static let socket = "localhost"
 }
 
-/// Plain TCP, and the sockets of databases beside the proxy.
+/// Connects by TCP, or by Unix socket to a database on the proxy's host.
 public struct DirectDialler: BackendDialler {
     public var timeout: TimeAmount
 
@@ -33,12 +33,12 @@ public struct DirectDialler: BackendDialler {
     ) -> EventLoopFuture<any Channel> {
         let bootstrap = ClientBootstrap(group: eventLoop)
             .connectTimeout(timeout)
-            .channelOption(.writeBufferWaterMark, value: ProxyBuffers.waterMark)
-            .channelOption(.recvAllocator, value: ProxyBuffers.reads)
-            .channelOption(.maxMessagesPerRead, value: ProxyBuffers.messagesPerRead)
+            .channelOption(.writeBufferWaterMark, value: ProxyBufferLimits.waterMark)
+            .channelOption(.recvAllocator, value: ProxyBufferLimits.reads)
+            .channelOption(.maxMessagesPerRead, value: ProxyBufferLimits.messagesPerRead)
         switch address {
         case .tcp(let host, let port):
-            return LineTuning.toDatabase(bootstrap)
+            return TCPKeepalive.toDatabase(bootstrap)
                 .channelOption(.tcpOption(.tcp_nodelay), value: 1)
                 .channelInitializer { channel in
                     Self.writingDirectly(channel).flatMap { initializer(channel) }
@@ -49,20 +49,21 @@ public struct DirectDialler: BackendDialler {
                 bootstrap
                 .channelInitializer { channel in
                     Self.writingDirectly(channel).flatMap { initializer(channel) }.map {
-                        channel.pipeline.fireUserInboundEventTriggered(DatabaseSees(address: DatabaseSees.socket))
+                        channel.pipeline.fireUserInboundEventTriggered(
+                            DatabaseVisibleAddress(address: DatabaseVisibleAddress.socket))
                     }
                 }
                 .connect(unixDomainSocketPath: socket)
-        case .member: return eventLoop.makeFailedFuture(UnreachableBackend(address: address))
+        case .member: return eventLoop.makeFailedFuture(UnreachableBackendError(address: address))
         }
     }
 
     private static func writingDirectly(_ channel: any Channel) -> EventLoopFuture<Void> {
-        channel.eventLoop.makeCompletedFuture { try channel.pipeline.syncOperations.addHandler(DirectSocket()) }
+        channel.eventLoop.makeCompletedFuture { try channel.pipeline.syncOperations.addHandler(DirectSocketWriter()) }
     }
 }
 
-struct UnreachableBackend: Error, CustomStringConvertible {
+struct UnreachableBackendError: Error, CustomStringConvertible {
     var address: BackendAddress
     var description: String {
         "the database of \(address) listens on its own loopback only; set proxy.tunnel = true on all members, or let it listen "

@@ -1,42 +1,32 @@
 import MariaDBWire
 import NIOCore
 
-/// The login at a database in a client's name, without I/O: packets in, what to do next out.
+/// The state machine that logs in to a database on a client's behalf. It does no I/O.
 struct BackendLogin {
     enum Step: Equatable {
         case send(ByteBuffer, sequence: UInt8)
-        /// Send this as it is and begin TLS, then go on with ``BackendLogin/encrypted()``.
-        case encrypt(ByteBuffer, sequence: UInt8)
-        /// The client must answer this itself, by ``BackendConnection/reply(_:)``.
+        /// Send the SSL `request` in plain text, start TLS, and send `response` with the next sequence number.
+        case encrypt(request: ByteBuffer, response: ByteBuffer, sequence: UInt8)
+        /// Relay this authentication challenge to the client, and its response to ``BackendConnection/reply(_:)``.
         case ask(ByteBuffer, sequence: UInt8)
         case loggedIn
         case refused(ServerError)
         case broken(String)
     }
 
-    private enum State { case greeting, result }
-
-    /// What an earlier login on the same connection left: the server's greeting, what it agreed to, and its last salt.
-    struct Earlier {
-        var greeting: HandshakeV10
-        var capabilities: Capabilities
-        var salt: [UInt8]
-    }
-
-    /// As the client said it; the authentication is replaced.
+    /// The client's handshake response. Its authentication data is replaced for each database.
     private var response: HandshakeResponse
-    private let secret: BackendSecret
+    private let secret: BackendCredential
     private let isEncrypted: Bool
-    private var state = State.greeting
     private(set) var greeting: HandshakeV10?
     private var salt: [UInt8] = []
-    /// What both sides can: bytes pass unchanged only with the flags that the client has.
+    /// The negotiated capabilities. They follow the client's, so that packets can be forwarded unchanged.
     private(set) var capabilities: Capabilities = []
-    /// The flags of the final OK.
+    /// The server status flags in the OK packet that ended the login.
     private(set) var flags: ServerStatus = .autocommit
 
-    /// - Parameter isEncrypted: nothing but the request for TLS goes out unencrypted.
-    init(_ response: HandshakeResponse, schema: String?, secret: BackendSecret, isEncrypted: Bool = false) {
+    /// - Parameter isEncrypted: Requires TLS. Only the SSL request is sent in plain text.
+    init(_ response: HandshakeResponse, schema: String?, secret: BackendCredential, isEncrypted: Bool = false) {
         self.response = response
         self.response.database = schema
         self.secret = secret
@@ -45,13 +35,10 @@ struct BackendLogin {
 
     mutating func receive(_ packet: Packet) -> Step {
         do throws(WireError) {
-            if packet.payload.getInteger(at: packet.payload.readerIndex, as: UInt8.self) == 0xFF {
+            if packet.payload.firstByte == 0xFF {
                 return .refused(try ServerError(packet.payload))
             }
-            switch state {
-            case .greeting: return try answer(packet)
-            case .result: return try result(packet)
-            }
+            return try greeting == nil ? answer(packet) : result(packet)
         } catch { return .broken("\(error)") }
     }
 
@@ -66,23 +53,11 @@ struct BackendLogin {
         response.capabilities = isEncrypted ? capabilities.union(.tls) : capabilities
         response.plugin = NativePassword.plugin
         response.authentication = secret.nativeReply(salt: greeting.salt)
-        state = .result
-        guard isEncrypted else { return .send(answer(), sequence: packet.sequence &+ 1) }
+        guard isEncrypted else { return .send(response.payload, sequence: packet.sequence &+ 1) }
         guard greeting.capabilities.contains(.tls) else {
-            return .refused(.withoutTLS("it offers none; give it the options ssl_cert and ssl_key"))
+            return .refused(.withoutTLS("it offers none; set its options ssl_cert and ssl_key"))
         }
-        var request = ByteBuffer()
-        response.writeTLSRequest(to: &request)
-        return .encrypt(request, sequence: packet.sequence &+ 1)
-    }
-
-    /// What follows the request for TLS, inside it; its number is one higher.
-    func encrypted() -> ByteBuffer { answer() }
-
-    private func answer() -> ByteBuffer {
-        var payload = ByteBuffer()
-        response.write(to: &payload)
-        return payload
+        return .encrypt(request: response.tlsRequest, response: response.payload, sequence: packet.sequence &+ 1)
     }
 
     private func agreed(_ greeting: HandshakeV10) -> Capabilities {
@@ -96,23 +71,20 @@ struct BackendLogin {
         return flags.intersection(greeting.capabilities.union(.longPassword))
     }
 
-    // MARK: On a connection that somebody else has logged in on
+    // MARK: Login on a pooled connection
 
-    var earlier: Earlier? { greeting.map { Earlier(greeting: $0, capabilities: capabilities, salt: salt) } }
-
-    /// Whether both sides understand each other on that connection as on one of this login's own.
-    func fits(_ earlier: Earlier) -> Bool {
-        secret != .relayed
-            && agreed(earlier.greeting).subtracting(.connectWithDatabase)
-                == earlier.capabilities.subtracting(.connectWithDatabase)
+    /// Whether a pooled connection has the same capabilities that this login would negotiate on a new one.
+    func fits(_ earlier: BackendLogin) -> Bool {
+        guard let greeting = earlier.greeting, secret != .relayed else { return false }
+        return agreed(greeting).subtracting(.connectWithDatabase)
+            == earlier.capabilities.subtracting(.connectWithDatabase)
     }
 
-    /// The command that begins this login there; what comes back is for ``receive(_:)``.
-    mutating func changeUser(_ earlier: Earlier) -> ByteBuffer {
+    /// The COM_CHANGE_USER payload that starts this login on a pooled connection. Pass the response to ``receive(_:)``.
+    mutating func changeUser(_ earlier: BackendLogin) -> ByteBuffer {
         greeting = earlier.greeting
         capabilities = earlier.capabilities
         salt = earlier.salt
-        state = .result
         let reply = secret.nativeReply(salt: salt)
         var payload = ByteBuffer(bytes: [Command.changeUser])
         payload.writeNullTerminatedString(response.user)
@@ -128,7 +100,7 @@ struct BackendLogin {
     }
 
     private mutating func result(_ packet: Packet) throws(WireError) -> Step {
-        switch packet.payload.getInteger(at: packet.payload.readerIndex, as: UInt8.self) {
+        switch packet.payload.firstByte {
         case 0x00:
             flags = packet.payload.withUnsafeReadableBytes { StatusPacket($0)?.flags } ?? .autocommit
             return .loggedIn
@@ -136,11 +108,12 @@ struct BackendLogin {
             if secret == .relayed { return .ask(packet.payload, sequence: packet.sequence &+ 1) }
             let request = try AuthenticationSwitch(packet.payload)
             guard request.plugin == NativePassword.plugin else {
-                return .broken("the account wants to log in with \(request.plugin), which the proxy can't do for it")
+                return .broken(
+                    "the account authenticates with \(request.plugin), which the proxy cannot use on its behalf")
             }
             salt = request.data
             return .send(ByteBuffer(bytes: secret.nativeReply(salt: request.data)), sequence: packet.sequence &+ 1)
-        default: return .broken("an unexpected answer to the login")
+        default: return .broken("unexpected response to the login")
         }
     }
 }

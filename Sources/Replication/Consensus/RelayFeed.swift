@@ -195,7 +195,7 @@ final class RelayFeed {
     private func send(_ entry: Entry) {
         guard let gtid = entry.gtid, !skip.covers(gtid) else { return }
         if entry.kind == .transaction {
-            let events = skipped.adapted(entry.body) ?? IdempotentDefinitions.adapted(entry.body) ?? entry.body
+            let events = skipped.adapted(entry.body) ?? FollowerDDLRewriter.adapted(entry.body) ?? entry.body
             if batcher == nil { session.send(events: events) } else { batcher?.append(events, to: session.send) }
         } else {
             batcher?.flush(to: session.send)

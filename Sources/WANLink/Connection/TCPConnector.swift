@@ -35,7 +35,7 @@ enum TCPConnector {
                 failed(ConnectFailure(reason: explain(error, address: address), isRefused: isRefusal(error)))
             case .success(let channel):
                 do {
-                    try channel.pipeline.syncOperations.addHandler(ReadsBetweenFlushes())
+                    try channel.pipeline.syncOperations.addHandler(FlushReentrancyGuard())
                     try protect?(channel, connection)
                     try channel.pipeline.syncOperations.addHandler(connection)
                     try extend(channel)

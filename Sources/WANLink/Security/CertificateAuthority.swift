@@ -26,7 +26,7 @@ public struct CertificateAuthority: Sendable {
         let key = PrivateKey()
         // Two clusters may have the same name, so a key digest makes the CA's subject unique.
         let tag = Digest.sha256(key.publicKey.der).prefix(4).map { $0 }.hex
-        let draft = CertificateDraft(
+        let draft = CertificateTemplate(
             organization: cluster.isEmpty ? "wolfscale" : String(cluster.prefix(64)), commonName: "WolfScale CA \(tag)",
             purpose: .authority, notBefore: now.addingTimeInterval(-backdatedBySeconds),
             notAfter: now.addingTimeInterval(Double(days) * 86_400))
@@ -39,14 +39,14 @@ public struct CertificateAuthority: Sendable {
         name: String, days: Int = authorityDays, now: Date = Date()
     ) throws(SecurityError) -> (certificatePEM: String, keyPEM: String) {
         let key = PrivateKey()
-        let draft = CertificateDraft(
+        let draft = CertificateTemplate(
             commonName: name, purpose: .none, notBefore: now.addingTimeInterval(-backdatedBySeconds),
             notAfter: now.addingTimeInterval(Double(days) * 86_400))
         return (try sign(draft, key, for: key.publicKey).pem, key.pem)
     }
 
     private static func sign(
-        _ draft: CertificateDraft, _ key: PrivateKey, for publicKey: PublicKey, by issuer: Certificate? = nil
+        _ draft: CertificateTemplate, _ key: PrivateKey, for publicKey: PublicKey, by issuer: Certificate? = nil
     ) throws(SecurityError) -> Certificate {
         do { return try draft.signed(with: key, for: publicKey, by: issuer) } catch {
             throw SecurityError(.malformed, "\(error)")
@@ -93,7 +93,7 @@ public struct CertificateAuthority: Sendable {
         guard CertificateName.isNodeID(node) else {
             throw SecurityError(.wrongName, "\"\(node.printable)\" is not a valid node id")
         }
-        let draft = CertificateDraft(
+        let draft = CertificateTemplate(
             commonName: node, purpose: .node(CertificateName.alternatives(node: node, hosts: hosts)),
             notBefore: now.addingTimeInterval(-Self.backdatedBySeconds),
             notAfter: min(now.addingTimeInterval(Double(days) * 86_400), certificate.notAfter))

@@ -150,14 +150,14 @@ import Testing
     @Test(
         "Each role may do what it includes; an expired, revoked or unknown token nothing", arguments: APIRole.allCases)
     func roles(_ role: APIRole) async throws {
-        var book = TokenBook()
+        var book = TokenRegistry()
         let now = Date()
         let good = try book.create(name: "good", role: role, expires: nil, now: now).token
         let old = try book.create(name: "old", role: role, expires: now.addingTimeInterval(-1), now: now).token
         let gone = try book.create(name: "gone", role: role, expires: nil, now: now).token
         _ = try book.revoke("gone", now: now)
         let policy = AccessPolicy(
-            token: APIToken(Self.secret), tokens: TokenDirectory(book), loopbackRole: .admin, clusterSecret: nil)
+            token: APIToken(Self.secret), tokens: SharedTokenRegistry(book), loopbackRole: .admin, clusterSecret: nil)
         for permission in AccessPolicy.Permission.allCases {
             for peer in [RequestOrigin.loopback, .remote] {
                 func status(_ token: String) -> Int? {
@@ -177,10 +177,10 @@ import Testing
     @Test("Over the wire: 401 and 403 say what is wrong, and a token made while the API runs counts")
     func rolesOverTheWire() async throws {
         var configuration = HTTPAPIConfiguration(loopbackRole: nil)
-        let directory = TokenDirectory()
+        let directory = SharedTokenRegistry()
         configuration.tokens = directory
         try await withAPI(configuration) { client in
-            var book = TokenBook()
+            var book = TokenRegistry()
             let reader = try book.create(name: "reader", role: .read, expires: nil, now: Date()).token.text
             func change(_ token: String) async throws -> APIAnswer {
                 try await client.post("/cluster/switchover", "{}", headers: [.authorization: "Bearer \(token)"])

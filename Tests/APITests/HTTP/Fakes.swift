@@ -21,7 +21,7 @@ final class FakeCluster: ClusterInformation {
         var lsn: LSN? = LSN(42)
         var waitedFor: [GTID?] = []
         var endpoints: [EndpointHealth] = []
-        var places = ReadPlaces(reason: "An election is going on.")
+        var places = ReadTargets(reason: "An election is going on.")
         var holdsLease = true
         /// For the table of idempotency keys.
         var administration: SQLRunner?
@@ -80,7 +80,7 @@ final class FakeCluster: ClusterInformation {
         for _ in 0..<count { ids.append(try await nextID()) }
         return ids
     }
-    func readPlaces() async -> ReadPlaces { state.withLock { $0.places } }
+    func readTargets() async -> ReadTargets { state.withLock { $0.places } }
     func holdsLease() async -> Bool { state.withLock { $0.holdsLease } }
     func prepareIdempotency(account: String) async throws {
         let statements = try IdempotencyStore.creation(account: account)

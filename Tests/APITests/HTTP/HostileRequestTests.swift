@@ -96,7 +96,7 @@ import Testing
         let pool = SQLPool(login.trackingLastGTID(), size: 2)
         defer { pool.close() }
         let cluster = FakeCluster(route: .local(pool))
-        cluster.state.withLock { $0.places = ReadPlaces(here: pool, leads: true) }
+        cluster.state.withLock { $0.places = ReadTargets(here: pool, leads: true) }
         try await withAPI(cluster: cluster) { client in
             for (path, body) in [
                 ("/write/insert", #"{"table": "t", "values": {}}"#),

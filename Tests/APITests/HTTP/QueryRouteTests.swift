@@ -124,7 +124,7 @@ extension APIClient {
                 #expect(try answer.problem.errno == errno, "\(answer.text)")
             }
             #expect(try await client.query("SELECT 1", path: "/query?big_integers=x").status == .badRequest)
-            cluster.state.withLock { $0.places = ReadPlaces(reason: "Nobody leads.") }
+            cluster.state.withLock { $0.places = ReadTargets(reason: "Nobody leads.") }
             let nowhere = try await client.query("SELECT 1")
             #expect(nowhere.status == .serviceUnavailable)
             #expect(try nowhere.problem.detail == "Nobody leads. Nothing was read.")

@@ -139,7 +139,7 @@ import Testing
                 }
             }
             let cluster = FakeCluster()
-            cluster.state.withLock { $0.places = ReadPlaces(here: queries, leads: true) }
+            cluster.state.withLock { $0.places = ReadTargets(here: queries, leads: true) }
             try await withAPI(cluster: cluster) { client in
                 let answer = try await client.query("SELECT COUNT(*) FROM t")
                 #expect(answer.text.contains("\"rows\":[[0]]"), "\(answer.text)")
@@ -221,7 +221,7 @@ extension ByteBuffer {
             let port = client.port
             let here = cluster.state.withLock { $0.places.here }
             let target = ForwardTarget(baseURL: "http://127.0.0.1:\(port)", secret: "unused")
-            replica.state.withLock { $0.places = ReadPlaces(here: here, leader: target) }
+            replica.state.withLock { $0.places = ReadTargets(here: here, leader: target) }
             try await withAPI(configuration, cluster: replica) { follower in
                 let here = try await follower.query("SELECT 1")
                 #expect(here.status == .ok)

@@ -238,7 +238,7 @@ private func kind(_ text: String) throws -> Problem.Kind {
         _ path: String, _ body: String, _ pool: SQLPool
     ) async throws -> (status: Int, text: String) {
         let cluster = FakeCluster(route: .local(pool))
-        cluster.state.withLock { $0.places = ReadPlaces(here: pool, leads: true) }
+        cluster.state.withLock { $0.places = ReadTargets(here: pool, leads: true) }
         // Its thread may still be at work for the call before.
         try await MariaDBServer.eventually("the session is free") { pool.occupancy.busy == 0 }
         let progress = Progress()

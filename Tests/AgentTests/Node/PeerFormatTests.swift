@@ -127,7 +127,7 @@ import Testing
             {"tokens":[{"created":"2026-12-17T14:05:00Z","digest":"ab","id":"1","name":"ci","role":"write"},\
             {"created":"2026-12-17T14:05:00Z","digest":"cd","id":"2","name":"graphs","role":"read","seesNoRows":true}],"version":1}
             """
-        let book = try TokenBook(Data(recorded.utf8), now: Date(timeIntervalSince1970: 0))
+        let book = try TokenRegistry(Data(recorded.utf8), now: Date(timeIntervalSince1970: 0))
         #expect(String(decoding: try book.encoded(), as: UTF8.self) == recorded)
         #expect(book.records.map(\.role) == [.write, .monitor], "earlier releases take the second for one that reads")
         try Recorded.check(cases: APIRole.self, "monitor=monitor read=read write=write admin=admin")
@@ -160,8 +160,8 @@ import Testing
             fae8036b17010000003300000000000000000012000000000001000203fc01000000036f6e65fc020000000374776f
             fae8036b10010000001f0000000000000000000300000000000000
             """,
-            write: { _, bytes in bytes = try TrimmedBatch.write(batch, EventTrimming.self) },
-            read: { try TrimmedBatch.read($0, bytesMax: 1_000, EventTrimming.self).bytes })
+            write: { _, bytes in bytes = try TrimmedBatch.write(batch, BinlogEventTrimmer.self) },
+            read: { try TrimmedBatch.read($0, bytesMax: 1_000, BinlogEventTrimmer.self).bytes })
         try Recorded.check(
             [batch.bytes],
             """
@@ -175,7 +175,7 @@ import Testing
             fcfc010200000000000003036f6e6574776f
             """,
             write: { _, bytes in
-                for part in try BatchGroup.write([batch], EventSplitter()) { bytes.writeImmutableBuffer(part) }
-            }, read: { try BatchGroup.read($0, EventJoiner.self).map(\.bytes) })
+                for part in try BatchGroup.write([batch], ColumnarEventEncoder()) { bytes.writeImmutableBuffer(part) }
+            }, read: { try BatchGroup.read($0, ColumnarEventDecoder.self).map(\.bytes) })
     }
 }

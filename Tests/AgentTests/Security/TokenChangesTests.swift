@@ -7,7 +7,7 @@ import Testing
 
 @Suite struct TokenChangesTests {
     @Test func newAndRevokedTokensAreNamedWithTheirRole() throws {
-        var book = TokenBook()
+        var book = TokenRegistry()
         let now = Date()
         _ = try book.create(name: "ops", role: .admin, expires: nil, now: now)
         let first = book.records

@@ -97,9 +97,10 @@ import Testing
     @Test func sessionsDoNotWaitForALeaderThatFellSilent() {
         var table = RouteTable(.init())
         hear(&table, answer(1, "primary"), answer(2, "replica"))
-        #expect(table.view(now: at(0.1)).leader?.followsSilence == false)
+        #expect(table.view(now: at(0.1)).leader?.predecessorIsUnresponsive == false)
         hear(&table, answer(2, "primary", term: 6, at: 1.6))
-        #expect(table.view(now: at(1.7)).leader == .init(address: backend(2), epoch: 2, followsSilence: true))
+        #expect(
+            table.view(now: at(1.7)).leader == .init(address: backend(2), epoch: 2, predecessorIsUnresponsive: true))
     }
 
     @Test func oldAnswersCountNoMore() {

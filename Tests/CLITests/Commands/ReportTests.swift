@@ -13,13 +13,13 @@ import Testing
 
 @Suite struct ReportTests {
     @Test func progressReadsWell() {
-        let catchUp = CatchUp(
+        let catchUp = CatchUpProgress(
             entriesLeft: 12_345, bytesLeft: 512 << 20, bytesPerSecond: 11 << 20, etaSeconds: 46.2,
             bytesAtBegin: 1_024 << 20)
         #expect(
             LinksReport.progress(catchUp)
                 == "[##########          ] 50 %, 12345 entries (512 MB) to go at 11 MB/s, about 47 s")
-        let link = LinkRecord(
+        let link = ReplicationLinkStatus(
             peer: "far", state: .up, rttMS: 80.5, compression: "zstd", level: 7, congestion: "bbr", streams: 4,
             bytesRaw: 100 << 20, bytesWire: 25 << 20)
         #expect(LinksReport.line(link) == "far: up, 80.5 ms, 4 streams, bbr, zstd level 7, sent 100 MB as 25 MB")

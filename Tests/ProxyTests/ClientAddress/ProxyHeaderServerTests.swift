@@ -13,7 +13,7 @@ import Testing
         try await server.sql("SET GLOBAL proxy_protocol_networks = '\(serverTrusts)'")
         try await ProxyFixture.with(leader: server) {
             $0.proxyProtocolNetworks = networks.compactMap { IPNetwork($0) }
-            $0.tellsClientAddress = tells
+            $0.sendsProxyHeader = tells
         } _: {
             try await body($0)
         }

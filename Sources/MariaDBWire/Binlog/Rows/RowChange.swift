@@ -11,23 +11,16 @@ public final class LoggedTable: Sendable {
     let body: ByteBuffer
 
     init(_ event: ByteBuffer, body: ByteBuffer) throws(BinlogDecodingError) {
-        var rest = body
-        guard let map = TableMapEvent(event), rest.readSlice(length: 8) != nil, Self.skipName(&rest),
-            Self.skipName(&rest), let types = rest.readLengthEncodedSlice(),
-            (1...RowLayout.columnsMax).contains(types.readableBytes), let metadata = rest.readLengthEncodedSlice()
+        guard let map = TableMapEvent(event),
+            var fields = body.withUnsafeReadableBytes({ RowLayout.fields(ofTableMap: $0) }), !fields.types.isEmpty
         else { throw BinlogDecodingError("a table map is damaged") }
-        var unread = ArraySlice(metadata.readableBytesView)
         var columns: [LoggedColumn] = []
-        for type in types.readableBytesView {
-            do { columns.append(try LoggedColumn(type: type, metadata: &unread)) } catch {
+        for type in body.slice().readableBytesView[fields.types] {
+            do { columns.append(try LoggedColumn(type: type, metadata: &fields.metadata)) } catch {
                 throw BinlogDecodingError("\(map.table.schema).\(map.table.name): \(error)")
             }
         }
         (name, self.columns, id, self.body) = (map.table, columns, map.id, body)
-    }
-
-    private static func skipName(_ bytes: inout ByteBuffer) -> Bool {
-        bytes.readInteger(as: UInt8.self).flatMap { bytes.readSlice(length: Int($0) + 1) } != nil
     }
 
     /// Takes one row image off `rows`: a bitmap of its NULLs, then the other values.
@@ -50,14 +43,14 @@ public final class LoggedTable: Sendable {
 
 /// One inserted, updated or deleted row.
 public struct RowChange: Sendable {
-    struct Image: Sendable {
+    struct RowImage: Sendable {
         var columns: [Int]
         var bytes: ByteBuffer
     }
 
     public let table: LoggedTable
-    let beforeImage: Image?
-    let afterImage: Image?
+    let beforeImage: RowImage?
+    let afterImage: RowImage?
     private let flags: UInt16
 
     private static let statementEnd: UInt16 = 0x01
@@ -81,7 +74,7 @@ public struct RowChange: Sendable {
         RowChange(table: table, beforeImage: afterImage, afterImage: beforeImage, flags: flags)
     }
 
-    private func values(_ image: Image) -> [LoggedValue] {
+    private func values(_ image: RowImage) -> [LoggedValue] {
         var values = [LoggedValue](repeating: .omitted, count: table.columns.count)
         var bytes = image.bytes
         _ = table.readImage(from: &bytes, columns: image.columns) { column, field in
@@ -120,12 +113,12 @@ public struct RowChange: Sendable {
         rows = plain
         var changes: [RowChange] = []
         while rows.readableBytes > 0 {
-            var images: [Image] = []
+            var images: [RowImage] = []
             for columns in layouts {
                 guard let bytes = table.readImage(from: &rows, columns: columns, field: { _, _ in }) else {
                     throw damaged
                 }
-                images.append(Image(columns: columns, bytes: bytes))
+                images.append(RowImage(columns: columns, bytes: bytes))
             }
             changes.append(
                 RowChange(
