@@ -53,7 +53,7 @@ public final class MySQLProxy: Service {
     }
 
     /// Looks up a local session for a KILL that another member's proxy received.
-    public func find(_ question: SessionQuestion) async -> SessionLocation? {
+    public func find(_ question: KillTargetQuery) async -> SessionLocation? {
         do {
             guard let found = try await shared.find(question.connection, on: group.next()).get() else { return nil }
             if question.endsClient { found.session.eventLoop.execute { found.session.expectKill() } }

@@ -4,7 +4,6 @@ import MariaDBClient
 import Orphans
 import Platform
 import Probes
-import Proxy
 import ReplicatedLog
 import Replication
 import Verification

@@ -4,15 +4,14 @@ import MariaDBClient
 package enum EventScheduler {
     package static func switchEvents(on: Bool, _ session: SQLSession) throws(SQLError) {
         do throws(SQLError) { try session.query("SET GLOBAL event_scheduler = \(on ? "ON" : "OFF")") } catch {
-            // The option file says DISABLED: nobody can switch it on, and it is off.
+            // With `event_scheduler = DISABLED` in the option file, the scheduler is off and cannot be changed.
             if error.errno != Self.optionPreventsStatement { throw error }
         }
     }
 
     private static let optionPreventsStatement: UInt32 = 1290
 
-    /// - Parameter isWanted: Asked about `schema.name`, and its status.
-    /// - Returns: What does not run here, and why.
+    /// Enables the events that `isWanted` selects by `schema.name` and status. Returns a message for each failure.
     package static func enableEvents(
         _ session: SQLSession, where isWanted: (String, String) -> Bool
     ) throws(SQLError) -> [String] {
@@ -22,7 +21,7 @@ package enum EventScheduler {
             guard let schema = event[0], let name = event[1], let definer = event[2], let status = event[3],
                 let at = definer.lastIndex(of: "@"), isWanted("\(schema).\(name)", status)
             else { continue }
-            // Whoever alters an event becomes its definer, unless the statement names one.
+            // `ALTER EVENT` makes the current user the definer, unless the statement names one.
             let host = definer[definer.index(after: at)...]
             let account = SQLSession.quoted(definer[..<at]) + "@" + SQLSession.quoted(host)
             do throws(SQLError) {

@@ -8,8 +8,10 @@ import Platform
 import ReplicatedLog
 import Replication
 
-/// Going on without a majority, when most hosts are lost. Confirmed writes that only they had are missing then, so a person has to say
-/// that they are lost: a cut line looks the same.
+/// Forces a new cluster after the quorum is lost: `wolfscale recover`.
+///
+/// Writes that only the lost hosts had are lost too. A network partition looks the same, so an administrator must name
+/// those hosts.
 @NodeLoop
 package final class MajorityRecovery: NodeComponent {
     package let environment: NodeEnvironment
@@ -82,7 +84,8 @@ package final class MajorityRecovery: NodeComponent {
                 reason: "a majority of the voters answers, so nothing has to be given up. Remove lost members by: "
                     + "wolfscale members remove NODE")
         }
-        // A witness votes, so it nearly always has more than a site that stands by. It exports that.
+        // A witness usually has a longer log than a standby site. It does not block the site's takeover, and exports
+        // the difference.
         if let ahead = cluster.memberAhead(among: others.filter { !forSite || $0.role.hasDatabase }) {
             throw .refused(
                 reason: ahead.role.hasDatabase
@@ -111,10 +114,10 @@ package final class MajorityRecovery: NodeComponent {
         } catch { return ("", nil) }
     }
 
-    /// This node is the only voter from now on, in a later era of terms. The others learn from it, and vote again once they have caught
-    /// up. One that comes back with writes of its own stops taking more, and keeps them until a person has looked.
+    /// Makes this node the only voter, in a new era of Raft terms. The other members become learners until they have
+    /// caught up. One that returns with extra writes is fenced, and keeps them for an administrator.
     ///
-    /// - Parameter site: the primary one from now on. If its members only followed before, they vote, too.
+    /// - Parameter site: The new primary site, whose members become voters.
     private func becomeCluster(lost: [String], site: String?) throws(AdministrationError) {
         let text =
             "recovered without \(lost.joined(separator: ", ")): this node's data is the cluster's, through entry \(cluster.last)"
@@ -122,7 +125,7 @@ package final class MajorityRecovery: NodeComponent {
         history.record("recovery", text)
         do {
             var membership = cluster.membership.recovered(by: identity.number, site: site)
-            // A person has decided, and the witness may be lost, too. It is named again when it has caught up.
+            // The witness may be lost too. It becomes the arbiter again when it has caught up.
             membership.arbiter = nil
             try consensus.forceMembership(membership)
         } catch { throw .unavailable(reason: "\(error)", retryAfterSeconds: 1) }

@@ -29,7 +29,7 @@ package final class OrphanService: NodeComponent {
         intake.stop()
     }
 
-    /// A forced failover leaves the old site diverged even if no write was lost. Then nobody needs to decide anything.
+    /// Rejoins a diverged site automatically if it has no orphans, as after a forced failover that lost no write.
     package func runPeriodicTasks() {
         guard let site, site.isDiverged, let export = backend.orphans, export.count == 0 else { return }
         rejoining.startIfDue { [self] in

@@ -7,29 +7,31 @@ import Platform
 import ReplicatedLog
 import Replication
 
-/// How the last move to another site went.
-private struct VoteMoveProgress {
-    /// When writes stopped here.
+/// The progress of the latest switchover to another site.
+private struct SiteSwitchoverProgress {
+    /// When this leader stopped taking writes.
     var begun: ClusterCore.Instant?
-    /// Why leadership stayed.
+    /// Why the switchover failed.
     var obstacle: String?
 }
 
-/// Of several sites with ordinary servers, one is primary: its members vote, and the others stand by.
+/// Moves votes and leadership between the sites of a cluster of ordinary servers. Only the primary site's members vote.
 @NodeLoop
 package final class PrimarySite: NodeComponent {
     package let environment: NodeEnvironment
     private let leadership: Leadership
-    /// Leadership is on its way to another site.
     private lazy var switching = jobs.makeJob("site switchover")
-    private var voteMove = VoteMoveProgress()
+    private var progress = SiteSwitchoverProgress()
+
+    private static let moveTimeout = Duration.seconds(60)
+    private static let pendingChangeTimeout = Duration.seconds(10)
 
     package init(_ leadership: Leadership) {
         environment = leadership.environment
         self.leadership = leadership
     }
 
-    /// As the leader: brings votes and leadership to the primary site. Called now and then, and after each step.
+    /// On the leader, takes the next step that moves votes and leadership to the primary site.
     package func moveVotes() {
         guard !cluster.isInBridge, cluster.isLeader, cluster.noOpCommitted, cluster.transferTarget == nil,
             !cluster.isStopping,
@@ -38,7 +40,7 @@ package final class PrimarySite: NodeComponent {
         switch VoterMigration.next(
             cluster.membership, leader: identity.number, isReady: leadership.consensus.members.hasCaughtUp)
         {
-        case nil: nameArbiter()
+        case nil: updateArbiter()
         case .change(let member):
             do {
                 _ = try leadership.consensus.propose(cluster.membership.setting(member))
@@ -51,28 +53,30 @@ package final class PrimarySite: NodeComponent {
         case .handOver:
             switching.start { [self, site = cluster.membership.primarySite] in
                 guard let obstacle = await handOver(to: site) else { return }
-                voteMove.obstacle = obstacle
+                progress.obstacle = obstacle
                 logger.warning("the leader cannot move to the primary site yet, and tries again in 5 s: \(obstacle)")
                 switching.postpone(by: .seconds(5))
             }
         }
     }
 
-    /// A witness says in its reports whether it lets a site take over. The log makes that the rule for every leader.
-    private func nameArbiter() {
+    /// Records in the membership which witness permits an automatic site takeover, so that every leader follows the
+    /// same rule.
+    private func updateArbiter() {
         var membership = cluster.membership
-        let isAtThirdPlace = { [membership] (member: Member) in membership.hosts(at: member.site).isEmpty }
+        let isAtThirdSite = { [membership] (member: Member) in membership.hosts(at: member.site).isEmpty }
         if let arbiter = membership.arbiter.flatMap({ membership[$0] }) {
-            guard cluster.recentReport(of: arbiter.number)?.siteTakeover == false || !isAtThirdPlace(arbiter) else {
+            guard cluster.recentReport(of: arbiter.number)?.siteTakeover == false || !isAtThirdSite(arbiter) else {
                 return
             }
             membership.arbiter = nil
         } else {
-            // A leader of an older release would go on although it is cut off.
+            // All members must support takeovers: a leader of an older release would keep writing when it is
+            // partitioned.
             guard cluster.others.allSatisfy({ cluster.recentReport(of: $0.number)?.siteTakeover != nil }),
                 !membership.standbySites.isEmpty,
                 let witness = cluster.others.first(where: {
-                    $0.role == .witness && isAtThirdPlace($0)
+                    $0.role == .witness && isAtThirdSite($0)
                         && cluster.recentReport(of: $0.number)?.siteTakeover == true
                 })
             else { return }
@@ -80,50 +84,50 @@ package final class PrimarySite: NodeComponent {
         }
         do {
             _ = try leadership.consensus.propose(membership)
-            let how = membership.arbiter == nil ? "by `wolfscale recover --site` only" : "by itself"
+            let how = membership.arbiter == nil ? "by `wolfscale recover --site` only" : "automatically"
             logger.notice("if the primary site is lost, another one takes over \(how)")
         } catch { logger.debug("the witness is named later", metadata: ["reason": "\(error)"]) }
     }
 
-    /// - Returns: why it stayed.
+    /// Hands leadership to a host at `site`. Returns the reason if that fails.
     private func handOver(to site: String?) async -> String? {
         guard let target = cluster.succession.host(at: site) else {
             return "no host at \(siteName(site)) can lead at the moment"
         }
         if let obstacle = await leadership.switchoverObstacle(to: target.number) { return obstacle }
         await leadership.backend?.prepareHandover()
-        voteMove.begun = clock.now
+        progress.begun = clock.now
         return await leadership.switchover(to: target.number)?.text
     }
 
-    // MARK: By request
+    // MARK: `wolfscale switchover --site`
 
     /// Makes another site the primary one, and returns when it takes writes. Where that fails, everything stays as it was.
     package func move(to site: String, isTrial: Bool) async throws(AdministrationError) -> SwitchoverResult {
         let before = cluster.membership
         let successor = try requireSuccessor(site)
         if isTrial { return SwitchoverResult(leaderID: successor.id, term: cluster.term) }
-        voteMove = VoteMoveProgress()
+        progress = SiteSwitchoverProgress()
         let home = before.primarySite ?? configuration.node.site
         try await setPrimary(site)
-        let deadline = clock.now + .seconds(60)
-        while clock.now < deadline, voteMove.obstacle == nil, !cluster.isStopping {
+        let deadline = clock.now + Self.moveTimeout
+        while clock.now < deadline, progress.obstacle == nil, !cluster.isStopping {
             do { try await clock.sleep(for: .milliseconds(10)) } catch {
-                throw .unavailable(reason: "nobody waited for the end of the move; it goes on", retryAfterSeconds: 1)
+                throw .unavailable(reason: "the request was cancelled, but the move continues", retryAfterSeconds: 1)
             }
             if cluster.leaderMember?.site == site, let leader = await leadership.writableLeader(within: .seconds(1)),
                 leader.site == site
             {
-                let pause = voteMove.begun.map { UInt64((clock.now - $0) / .milliseconds(1)) }
+                let pause = progress.begun.map { UInt64((clock.now - $0) / .milliseconds(1)) }
                 return SwitchoverResult(leaderID: leader.id, term: cluster.term, pauseMS: pause)
             }
         }
-        let reason = voteMove.obstacle ?? "its hosts did not get their votes within a minute"
+        let reason = progress.obstacle ?? "its hosts did not get their votes within a minute"
         if cluster.isLeader { try await setPrimary(home) }
         throw .refused(reason: "\(siteName(home)) stays primary: \(reason)")
     }
 
-    /// Who would lead at that site.
+    /// Returns the member that would lead at `site`, or refuses the switchover.
     private func requireSuccessor(_ site: String) throws(AdministrationError) -> Member {
         let membership = cluster.membership
         let there = membership.hosts(at: site)
@@ -139,19 +143,10 @@ package final class PrimarySite: NodeComponent {
     }
 
     private func setPrimary(_ site: String) async throws(AdministrationError) {
-        let deadline = clock.now + .seconds(10)
-        while true {
-            do {
-                return try await leadership.consensus.members.change(to: cluster.membership.moving(to: site))
-            } catch let error as ProposeError {
-                // A vote may be on its way.
-                guard case .membershipChangePending = error, clock.now < deadline else {
-                    throw .unavailable(reason: MembershipAdministration.explain(error), retryAfterSeconds: 1)
-                }
-                do { try await clock.sleep(for: .milliseconds(20)) } catch {
-                    throw .unavailable(reason: "the request was given up", retryAfterSeconds: 1)
-                }
-            } catch { throw .unavailable(reason: "\(error)", retryAfterSeconds: 1) }
+        // A vote may still be moving, and only one membership change can be in flight.
+        try await administer {
+            _ = try await clock.wait(upTo: Self.pendingChangeTimeout) { !cluster.isLeader || cluster.membershipLSN <= cluster.committed }
         }
+        try await leadership.consensus.members.apply(cluster.membership.moving(to: site))
     }
 }

@@ -11,7 +11,8 @@ import Replication
 package final class SettingsComparison: NodeComponent {
     package let environment: NodeEnvironment
     private let backend: any DatabaseBackend
-    /// Kept while there is no leader, when followers may still answer reads.
+    /// The settings that the leader last reported. They are kept during an election, when followers may still serve
+    /// reads.
     private var leaders: (digest: String, values: QueryResultSettings?)?
 
     package init(_ environment: NodeEnvironment, backend: any DatabaseBackend) {

@@ -93,7 +93,7 @@ import Testing
             }
             old.crash()
             try await cluster.wait("a promotion reaches its last step") { slow != nil }
-            #expect(await !cluster.clock.run(for: .seconds(8)) { slow?.server.isWritable == true })
+            #expect(await !cluster.clock.run(for: .seconds(8)) { slow?.server.isWritable == true }, "\(slow!.server.actions) \(cluster.clock.now) \(slow!.cluster.role) \(slow === old)")
         }
     }
 }

@@ -54,11 +54,13 @@ import Testing
     }
 
     @Test func leadershipAndVotesMoveToAnotherSite() async throws {
-        let members = (1...4).map { TestCluster.member($0, $0 < 3 ? .voter : .learner, site: $0 < 3 ? "east" : "west") }
+        let members = (1...6).map { TestCluster.member($0, $0 < 4 ? .voter : .learner, site: $0 < 4 ? "east" : "west") }
         try await TestCluster.with(Membership(members)) { cluster in
             let old = try await cluster.startServers()
             _ = try await cluster.complete { try await old.primarySite.move(to: "west", isTrial: false) }
-            try await cluster.wait("only the west votes") { old.cluster.membership.voters.map(\.id) == ["db3", "db4"] }
+            try await cluster.wait("only the west votes") {
+                old.cluster.membership.voters.map(\.id) == ["db4", "db5", "db6"]
+            }
             #expect(cluster.nodes.filter { $0.server.isWritable }.map { $0.configuration.node.site } == ["west"])
         }
     }

@@ -1,3 +1,4 @@
+import AccessControl
 import API
 import ClusterCore
 import Config
@@ -44,7 +45,7 @@ struct APIAssembly {
         ) { _ in readiness.reached(.api) }
     }
 
-    /// Sessions of the application's account: queries that take long hold up no write.
+    /// Creates separate pools for writes and reads, so that slow queries do not delay writes.
     private func makePools() throws -> (writes: SQLPool, queries: SQLPool) {
         let database = configuration.database
         var login = SQLConfiguration(

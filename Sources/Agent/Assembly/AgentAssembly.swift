@@ -1,3 +1,4 @@
+import AccessControl
 import API
 import ClusterCore
 import Config
@@ -40,7 +41,7 @@ struct AgentAssembly {
         threads.start()
         let directory = try DataDirectory.open(configuration.node.dataDirectory)
         if case .join(let address, .some(let token)) = mode {
-            try await Enrolment(configuration: configuration, logger: logger).run(through: address, token: token)
+            try await EnrolmentClient(configuration: configuration, clock: clock, logger: logger).run(through: address, token: token)
         }
         for warning in configuration.warnings + configuration.notices + configuration.mistakes {
             logger.warning("\(warning)")
@@ -53,7 +54,7 @@ struct AgentAssembly {
         let tls = try ServiceTLS(configuration)
         let start = try await LogPreparation(
             configuration: configuration, directory: directory, store: store, network: network,
-            attached: try databaseAssembly.attachedServer(number: NodeNumber(1)), logger: logger
+            attached: try databaseAssembly.attachedServer(number: NodeNumber(1)), clock: clock, logger: logger
         ).run(mode)
         let log = try StoredLog.open(directory.wal, options: try configuration.logOptions(), logger: logger)
         try KeyRing(configuration).saveLegacyKey()
@@ -82,7 +83,7 @@ struct AgentAssembly {
         return services
     }
 
-    /// Each part is made of those before it. It reads some small files on the loop, which has nothing else to do yet.
+    /// Creates the node. This reads a few small files on the node's loop, which is still idle.
     ///
     /// - Parameter failed: Called once, when the log cannot be written any more.
     @NodeLoop
@@ -107,7 +108,7 @@ struct AgentAssembly {
         DatabaseAssembly(configuration: configuration, threads: threads, logger: logger)
     }
 
-    /// Binds the port for members. Until there is a node, this one can ask others, and refuses what they ask.
+    /// Listens for other members. Until the node starts, requests can be sent, but incoming ones are refused.
     private func startNetwork() async throws -> PeerNetwork {
         if let problem = configuration.bindingProblem { throw AgentError("node.bind_address: \(problem)") }
         var network = configuration.peerNetwork(logger: logger)

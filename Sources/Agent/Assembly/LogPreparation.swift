@@ -10,29 +10,28 @@ import ReplicatedLog
 import Replication
 import WANLink
 
-/// Sees to it that the node has a log before it runs: the one in its data directory, a new cluster's, or an empty one for a node
-/// that is let into a cluster.
+/// Provides the node's log at startup: finds the existing one, bootstraps a cluster, or joins one.
 ///
-/// A node without a usable log is a new member, whatever it was before. It gets a new log, a new number, and no vote until it has
-/// caught up.
+/// A node without a usable log is a new member. It gets a new log, a new number, and no vote until it has caught up.
 struct LogPreparation {
     let configuration: Configuration
     let directory: DataDirectory
     let store: StateStore
     let network: PeerNetwork
-    /// The server that somebody else set up; nil when the agent runs its own.
+    /// The unmanaged server; nil if the agent runs its own.
     let attached: AttachedServer?
+    let clock: any NodeClock
     let logger: Logger
 
-    struct Start {
+    struct PreparedLog {
         var identity: MemberIdentity
-        /// Of a new member: whether it should begin with a copy of the data instead of the long log.
+        /// Whether a new member should start from a copy of the database instead of replaying the log.
         var isCopyQuicker = false
     }
 
-    func run(_ mode: StartMode) async throws -> Start {
+    func run(_ mode: StartMode) async throws -> PreparedLog {
         let newLog = LogID(UInt64.random(in: 0 ... .max))
-        try takeOverPreviousRelease(newLog)
+        try migratePreviousRelease(newLog)
         if try StoredLog.contents(of: directory.wal) == .orphanedSegments {
             let aside = try directory.setLogAside()
             logger.warning(
@@ -45,10 +44,10 @@ struct LogPreparation {
             logger.notice(
                 "continuing as a member",
                 metadata: ["cluster": "\(known.identity.clusterName)"])
-            return Start(identity: known.identity)
+            return PreparedLog(identity: known.identity)
         }
         switch mode {
-        case .bootstrap: return Start(identity: try await bootstrap(newLog))
+        case .bootstrap: return PreparedLog(identity: try await bootstrap(newLog))
         case .join(let address, _): return try await join([address], newLog)
         case .resume:
             guard !configuration.cluster.peers.isEmpty else {
@@ -61,7 +60,7 @@ struct LogPreparation {
         }
     }
 
-    private func takeOverPreviousRelease(_ log: LogID) throws {
+    private func migratePreviousRelease(_ log: LogID) throws {
         guard let previous = try store.previousLog(named: log) else { return }
         if try StoredLog.contents(of: directory.wal) == .orphanedSegments {
             try StoredLog.adopt(previous, in: directory.wal)
@@ -70,8 +69,8 @@ struct LogPreparation {
         try store.forgetPreviousLog()
     }
 
-    /// Whoever says `join` to a node that has a log may mean another cluster than the log's, or does not know that the node was
-    /// removed. If nobody answers there, the node goes on as what it was.
+    /// Checks a `join` on a node that already has a log: the address may belong to another cluster, or the node may
+    /// have been removed. Without an answer, the node keeps its membership.
     private func confirm(_ known: LogMetadata, at address: String) async throws {
         let identity = known.identity
         try await network.eventLoop.submit { [network] in
@@ -102,7 +101,7 @@ struct LogPreparation {
 
     /// The first entry of a new cluster's log is its membership: this node alone.
     private func bootstrap(_ log: LogID) async throws -> MemberIdentity {
-        // An empty log and a full database do not fit: the first empty member could replace the data.
+        // With an empty log, a new member's empty database could later replace the existing data.
         if hasDatabase { throw Self.databaseWithoutLog(directory) }
         let held = try await attached?.heldTransactions()
         if let held {
@@ -115,14 +114,14 @@ struct LogPreparation {
         return try cluster.make(in: directory.wal, log: log, holding: held.map { NewCluster.Data(state: $0) })
     }
 
-    private func join(_ addresses: [String], _ log: LogID) async throws -> Start {
+    private func join(_ addresses: [String], _ log: LogID) async throws -> PreparedLog {
         let isNew = configuration.node.role.hasDatabase && configuration.database.managed && !hasDatabase
         let applicant = PeerRequest.Applicant(
             id: configuration.node.id, role: configuration.node.role, site: configuration.node.site,
             address: configuration.advertisedAddress(port: network.localPort), api: configuration.advertisedAPI,
             clusterName: configuration.cluster.name ?? "", galera: try await BridgeAssembly.identify(configuration),
             log: log)
-        let welcome = try await MemberClient(network: network, logger: logger).join(applicant, through: addresses)
+        let welcome = try await MemberClient(network: network, logger: logger).join(applicant, through: addresses, clock: clock)
         let identity = MemberIdentity(
             clusterName: welcome.clusterName, clusterID: welcome.clusterID, nodeID: configuration.node.id,
             number: welcome.number, clusterSecret: welcome.clusterSecret)
@@ -131,6 +130,6 @@ struct LogPreparation {
             in: directory.wal, log: log, identity: identity,
             membership: MembershipRecord(position: welcome.position ?? .zero, membership: welcome.membership))
         logger.notice("joined", metadata: ["cluster": "\(identity.clusterName)", "number": "\(identity.number)"])
-        return Start(identity: identity, isCopyQuicker: isNew && welcome.isCopyQuicker == true)
+        return PreparedLog(identity: identity, isCopyQuicker: isNew && welcome.isCopyQuicker == true)
     }
 }

@@ -1,3 +1,4 @@
+import AccessControl
 import ClusterCore
 import Config
 import Foundation
@@ -14,7 +15,7 @@ import ReplicatedLog
 import Replication
 import WANLink
 
-/// Makes the MySQL proxy of a node and keeps it told about the cluster.
+/// Creates a node's MySQL proxy, and subscribes it to changes in the cluster.
 struct ProxyAssembly {
     let configuration: Configuration
     let logger: Logger
@@ -47,7 +48,7 @@ struct ProxyAssembly {
         return proxy
     }
 
-    /// Where accounts are read, with the agent's own account or that of an attached server.
+    /// The login with which the proxy reads accounts from the local server.
     private func administration() throws -> SQLConfiguration {
         let database = configuration.database
         if database.managed {
@@ -74,7 +75,7 @@ extension Node {
         }
     }
 
-    /// An account made at the leader a moment ago is on its way to this node's database.
+    /// Waits briefly for replication, because an unknown account may just have been created on the leader.
     fileprivate func learnAccounts() async {
         do { _ = try await backend.waitUntilApplied(cluster.last, within: .seconds(1)) } catch {
             logger.debug("stopping while a login waits for the database")

@@ -1,3 +1,4 @@
+import AccessControl
 import ClusterCore
 import Config
 import Foundation
@@ -12,26 +13,27 @@ import ServiceLifecycle
 import UnixSignals
 import WANLink
 
-/// How a node that has no identity yet gets one. One that has simply goes on.
+/// How a new node enters a cluster. An existing member always resumes.
 package enum StartMode: Sendable, Equatable {
     /// Makes a new cluster with this node as its first member.
     case bootstrap
-    /// Asks the member at `host:port` to be let in; with a token, first for a certificate.
+    /// Joins through the member at `host:port`. A token first obtains a certificate.
     case join(String, JoinToken? = nil)
-    /// As what it was; a new one asks `cluster.peers`.
+    /// Resumes an existing membership, or else joins through `cluster.peers`.
     case resume
 }
 
-/// Runs the agent until it is told to stop, or can't go on.
+/// Runs the agent until it is stopped or fails.
 ///
-/// - Parameter stopsOnHangup: For an agent that belongs to a terminal. Others reload on SIGHUP.
+/// - Parameter stopsOnHangup: SIGHUP stops an agent that runs in a terminal. Otherwise it reloads certificates and
+///   keys.
 package func runAgent(configuration: Configuration, mode: StartMode, stopsOnHangup: Bool = false) async throws {
-    if !stopsOnHangup { Hangup.trap() }
+    if !stopsOnHangup { ReloadSignal.trap() }
     AllocatorTuning.apply()
     ProcessMetrics.begin()
     let logger = Logger(label: "wolfscale")
     let agent = try await AgentAssembly(configuration: configuration, logger: logger).assemble(mode)
-    // The last one is asked to stop first: the API refuses new requests before the node hands over.
+    // Services stop in reverse order, so the API refuses new requests before the node hands leadership over.
     var services: [ServiceGroupConfiguration.ServiceConfiguration] = [.init(service: agent.service)]
     if let api = agent.api {
         services.append(.init(service: api, failureTerminationBehavior: .gracefullyShutdownGroup))
@@ -49,7 +51,7 @@ package func runAgent(configuration: Configuration, mode: StartMode, stopsOnHang
 /// The node as a service: it runs until the shutdown, or until its log fails.
 final class NodeService: Service {
     let node: Node
-    /// Held for as long as the node runs: no second agent may open it.
+    /// Holds the data directory's lock while the node runs.
     private let directory: DataDirectory
     private let failures: AsyncStream<String>
     private let readiness: Readiness

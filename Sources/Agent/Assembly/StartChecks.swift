@@ -7,14 +7,14 @@ import Probes
 import ReplicatedLog
 import WANLink
 
-/// What can be found wrong before anything is started, so that nothing half-started has to be undone.
+/// Checks settings, keys and ports before anything starts, so that a failure leaves nothing to undo.
 struct StartChecks {
     let configuration: Configuration
 
     func run() throws {
-        // A member that has run with such a file must still start.
+        // Configuration mistakes stop only a new node, so that an upgrade stops no existing member.
         if !configuration.hasLog, let mistake = configuration.mistakes.first { throw AgentError(mistake) }
-        // Opening the log checks its newest segment.
+        // This checks the key of the oldest entries. Opening the log checks the key of the newest.
         try KeyRing(configuration).checkLog(.firstTransactions)
         try checkPorts()
         try checkAttachedServer()
@@ -47,7 +47,7 @@ struct StartChecks {
         }
     }
 
-    /// One that does not run is looked at once `database.start_command` has started it.
+    /// Checks the settings of an unmanaged server. A stopped server is checked after `database.start_command`.
     private func checkAttachedServer() throws {
         guard !configuration.database.managed, configuration.node.role.hasDatabase else { return }
         let administration = try configuration.attachedAdministration()

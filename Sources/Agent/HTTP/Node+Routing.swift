@@ -1,3 +1,4 @@
+import AccessControl
 import API
 import APIModel
 import ClusterCore
@@ -11,54 +12,47 @@ import Reconciler
 import ReplicatedLog
 import Replication
 
-/// Where a request goes that comes by HTTP or through a proxy: to this node's database, or to the leader's.
+/// Routes HTTP requests and standalone proxies to this node's database, or to the leader's.
 extension Node {
     // MARK: Writes
 
     enum WriteTarget: Sendable {
         case here
-        /// The leader, which has an API.
+        /// Forward the request to the leader's HTTP API.
         case leader(Member)
-        case nobody(String)
+        case unavailable(String)
     }
 
     var writeTarget: WriteTarget {
-        if let refusal = backend.traits.gatewayRefusal { return .nobody(refusal.write) }
+        if let refusal = backend.traits.gatewayRefusal { return .unavailable(refusal.write) }
         if cluster.isLeader {
             if backend.isPrimary { return .here }
-            return .nobody("this node leads, and its database is \(backend.state)")
+            return .unavailable("this node leads, and its database is \(backend.state)")
         }
-        guard let leader = cluster.leader.flatMap({ cluster.membership[$0] }) else {
-            return .nobody("the cluster has no leader at the moment")
-        }
-        return hasAPI(leader) ? .leader(leader) : .nobody("the leader \(leader.id) has no HTTP API")
+        return remoteLeader { "the leader \($0) has no HTTP API" }
     }
 
-    private func hasAPI(_ member: Member) -> Bool {
-        !member.api.isEmpty || credentials.passes.isLinked(member.number.rawValue)
-    }
-
-    /// Where administration goes: unlike a write it needs no writable database.
+    /// Where administrative requests go. Unlike writes, they need no writable database.
     var leaderAPI: WriteTarget {
         if cluster.isLeader { return .here }
-        guard let leader = cluster.leader.flatMap({ cluster.membership[$0] }) else {
-            return .nobody("the cluster has no leader at the moment")
-        }
-        guard hasAPI(leader) else {
-            return .nobody(
-                "only the leader can do that, and it has no HTTP API for other hosts: run this on \(leader.id)")
-        }
-        return .leader(leader)
+        return remoteLeader { "only the leader can do that, and it has no HTTP API for other hosts: run this on \($0)" }
     }
 
-    /// Makes the table of idempotency keys in the writable database of this node; as any change of the schema it is
-    /// replicated. What is there stays as it is.
+    private func remoteLeader(withoutAPI reason: (_ id: String) -> String) -> WriteTarget {
+        guard let leader = cluster.leader.flatMap({ cluster.membership[$0] }) else {
+            return .unavailable("the cluster has no leader at the moment")
+        }
+        let hasAPI = !leader.api.isEmpty || credentials.passes.isLinked(leader.number.rawValue)
+        return hasAPI ? .leader(leader) : .unavailable(reason(leader.id))
+    }
+
+    /// Creates the replicated table of idempotency keys on the primary, unless it exists.
     func prepareIdempotency(account: String) async throws {
         guard case .here = writeTarget, let login = backend.administration else {
             throw AgentError("this node does not lead any more")
         }
         let statements = try IdempotencyStore.creation(account: account)
-        // Not the monitor's session: these statements wait for their quorum.
+        // These statements wait for their quorum, so they must not block the monitor's session.
         let runner = SQLRunner(login, deadline: .seconds(10), name: "idempotency")
         defer { runner.close(interrupting: false) }
         try await runner.run { session throws(SQLError) in
@@ -68,36 +62,14 @@ extension Node {
 
     // MARK: Reads
 
-    /// This member's database, while it answers reads as the leader's would.
+    /// The local replica's address, while its settings give the same query results as the leader's.
     var readableAddress: (address: BackendAddress, secondsBehind: Int)? {
         settings.matchesLeader ? backend.readableAddress : nil
     }
 
-    /// From where `POST /query` can read.
-    struct Reading: Sendable {
-        var isReadable: Bool
-        var leads: Bool
-        /// Of the leader, if that is another node.
-        var leader: Member?
-        var reason: String
-    }
-
-    var reading: Reading {
-        if let refusal = backend.traits.gatewayRefusal {
-            return Reading(isReadable: false, leads: false, reason: refusal.read)
-        }
-        switch writeTarget {
-        case .here: return Reading(isReadable: true, leads: true, reason: "")
-        case .leader(let leader):
-            return Reading(isReadable: isReadableReplica, leads: false, leader: leader, reason: "")
-        case .nobody(let reason):
-            let isLeading = cluster.isLeader
-            return Reading(isReadable: !isLeading && isReadableReplica, leads: false, reason: reason)
-        }
-    }
-
-    /// A replica that is running, and not too far behind. Without a leader nobody knows how far that is, so with a bound none is read.
-    private var isReadableReplica: Bool {
+    /// Whether the local replica is running and within `proxy.max_staleness_seconds`. Without a leader its lag is
+    /// unknown, so it fails any limit.
+    var isReadableReplica: Bool {
         guard let replica = readableAddress else { return false }
         let bound = configuration.proxy.maxStalenessSeconds
         guard bound > 0 else { return true }
@@ -107,7 +79,7 @@ extension Node {
 
     // MARK: Standalone proxies
 
-    /// What a standalone proxy is told; nil on a bridge, whose clusters have their own ways.
+    /// The routing state that standalone proxies poll; nil if the backend does not support them.
     var route: NodeRoute? {
         guard backend.traits.gatewayRefusal == nil else { return nil }
         let state = backend.routingState
@@ -117,7 +89,7 @@ extension Node {
         return NodeRoute(
             clusterID: identity.clusterID, number: identity.number, node: cluster.membership[identity.number]?.id,
             term: cluster.term,
-            // One that has lost its leadership is none any more, whatever its database still is.
+            // A node that has lost leadership is not reported as the primary, even before its database is fenced.
             database: (state == .primary && !isPrimary ? .fencing : state).rawValue,
             address: state == .absent ? nil : configuration.advertisedSQL, lagSeconds: backend.lagSeconds,
             leaseMS: UInt64(min(max(lease, .zero), Raft.leaseMax) / .milliseconds(1)),

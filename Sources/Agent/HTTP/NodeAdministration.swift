@@ -1,3 +1,4 @@
+import AccessControl
 import API
 import APIModel
 import Backups
@@ -15,7 +16,7 @@ import Replication
 import Verification
 import WANLink
 
-/// What the HTTP API changes in the cluster.
+/// Runs the HTTP API's administrative commands.
 @NodeLoop
 struct NodeAdministration: ClusterAdministration {
     let node: Node
@@ -50,11 +51,7 @@ struct NodeAdministration: ClusterAdministration {
             throw .refused(reason: reason)
         }
         if let reason = node.backend.obstacle(toRemoving: id) { throw .refused(reason: reason) }
-        do {
-            try await node.consensus.members.change(to: membership.removing(member.number))
-        } catch let error as ProposeError {
-            throw .unavailable(reason: MembershipAdministration.explain(error), retryAfterSeconds: 1)
-        } catch { throw .unavailable(reason: "\(error)", retryAfterSeconds: 1) }
+        try await node.consensus.members.apply(membership.removing(member.number))
         return MembershipChange(member: member, lsn: node.cluster.membershipLSN)
     }
 
@@ -83,11 +80,7 @@ struct NodeAdministration: ClusterAdministration {
                 throw .refused(reason: reason)
             }
         }
-        do {
-            if changed != member { try await node.consensus.members.change(to: membership.setting(changed)) }
-        } catch let error as ProposeError {
-            throw .unavailable(reason: MembershipAdministration.explain(error), retryAfterSeconds: 1)
-        } catch { throw .unavailable(reason: "\(error)", retryAfterSeconds: 1) }
+        if changed != member { try await node.consensus.members.apply(membership.setting(changed)) }
         return MembershipChange(member: changed, lsn: node.cluster.membershipLSN)
     }
 
@@ -222,7 +215,7 @@ struct NodeAdministration: ClusterAdministration {
         switch node.leaderAPI {
         case .here: return
         case .leader(let leader): throw .notLeader(ForwardTarget(leader, secret: secret))
-        case .nobody(let reason): throw .unavailable(reason: reason, retryAfterSeconds: 2)
+        case .unavailable(let reason): throw .unavailable(reason: reason, retryAfterSeconds: 2)
         }
     }
 }

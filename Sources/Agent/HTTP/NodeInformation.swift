@@ -12,12 +12,12 @@ import ReplicatedLog
 import Replication
 import Synchronization
 
-/// What the HTTP API asks of the node.
+/// Gives the HTTP API the node's status, routes and Snowflake ids.
 final class NodeInformation: ClusterInformation {
     let node: Node
     /// Sessions of the application's account at the local database.
     private let pool: SQLPool
-    /// The same account's, for reading: queries that take long hold up no write.
+    /// A separate pool for reads, so that slow queries do not delay writes.
     private let queries: SQLPool
     private let secret: String
     /// Nil when `proxy.enabled` is false.
@@ -62,16 +62,21 @@ final class NodeInformation: ClusterInformation {
         switch await node.writeTarget {
         case .here: .local(pool)
         case .leader(let leader): .forward(ForwardTarget(leader, secret: secret))
-        case .nobody(let reason): .unavailable(reason: reason, retryAfterSeconds: 1)
+        case .unavailable(let reason): .unavailable(reason: reason, retryAfterSeconds: 1)
         }
     }
 
-    func readTargets() async -> ReadTargets {
-        let state = await node.reading
-        var places = ReadTargets(
-            here: state.isReadable ? queries : nil, leads: state.leads, reason: state.reason)
-        places.leader = state.leader.map { ForwardTarget($0, secret: secret) }
-        return places
+    @NodeLoop func readTargets() async -> ReadTargets {
+        if let refusal = node.backend.traits.gatewayRefusal { return ReadTargets(here: nil, leads: false, reason: refusal.read) }
+        let replica = !node.cluster.isLeader && node.isReadableReplica ? queries : nil
+        switch node.writeTarget {
+        case .here: return ReadTargets(here: queries, leads: true, reason: "")
+        case .unavailable(let reason): return ReadTargets(here: replica, leads: false, reason: reason)
+        case .leader(let leader):
+            var targets = ReadTargets(here: replica, leads: false, reason: "")
+            targets.leader = ForwardTarget(leader, secret: secret)
+            return targets
+        }
     }
 
     func holdsLease() async -> Bool { await node.cluster.holdsLease }
@@ -91,12 +96,14 @@ final class NodeInformation: ClusterInformation {
     func prepareIdempotency(account: String) async throws { try await node.prepareIdempotency(account: account) }
 
     func nextID() async throws -> UInt64 {
+        let clock = node.environment.clock
         while true {
-            switch snowflake.withLock({ $0.next(nowMs: UInt64(max(0, Date().timeIntervalSince1970 * 1_000))) }) {
+            let now = { UInt64(max(0, clock.date.timeIntervalSince1970 * 1_000)) }
+            switch snowflake.withLock({ $0.next(nowMs: now()) }) {
             case .id(let id): return id
             case .waitUntil(let ms):
-                let now = UInt64(Date().timeIntervalSince1970 * 1_000)
-                try await Task.sleep(for: .milliseconds(Int64(ms > now ? min(ms - now, 1_000) : 1)))
+                let now = now()
+                try await clock.sleep(for: .milliseconds(Int64(ms > now ? min(ms - now, 1_000) : 1)))
             case .clockOutOfRange:
                 throw AgentError("this machine's clock is wrong (before 2024 or after 2093); set it to make new ids")
             }

@@ -1,3 +1,4 @@
+import AccessControl
 import APIModel
 import ClusterCore
 import Config
@@ -10,7 +11,7 @@ import ReplicatedLog
 import Replication
 import WANLink
 
-/// Who may connect, and who may ask for what.
+/// Authorizes the connections and requests of other nodes, and dispatches the requests.
 extension Node {
     nonisolated func peerNetwork(_ network: PeerNetwork, authorize hello: PeerHello) -> String? {
         NodeLoop.assumeIsolated {
@@ -42,7 +43,8 @@ extension Node {
         NodeLoop.assumeIsolated { unknownMember(hello).map { .refused($0) } ?? backend.openCopy(for: hello.id) }
     }
 
-    /// A node that has just joined lets members' lines in before its log says who they are. Its data can wait.
+    /// A node that has just joined accepts connections before its log lists the members, but gives them no access to
+    /// data.
     private func unknownMember(_ hello: PeerHello) -> String? {
         hello.number.flatMap { cluster.membership[$0] } == nil
             ? "\(identity.nodeID) does not know \(hello.id) as a member" : nil
@@ -73,13 +75,13 @@ extension Node {
         guard network.isSecured, let certificates = credentials.certificates else {
             return await answerAdmitted(request, from: hello)
         }
-        let answer = await answerSecured(request, from: hello, certificates.enrolment)
-        if case .refused(let reason) = answer { certificates.refused(hello, reason) }
+        let answer = await answerSecured(request, from: hello, certificates.issuer)
+        if case .refused(let reason) = answer { certificates.logRefusal(hello, reason) }
         return answer
     }
 
     private func answerSecured(
-        _ request: PeerRequest, from hello: PeerHello, _ enrolment: CertificateEnrolment
+        _ request: PeerRequest, from hello: PeerHello, _ enrolment: CertificateIssuer
     ) async -> PeerAnswer {
         if case .enrol(let applicant) = request {
             return await enrolment.answer(applicant, members: Set(cluster.membership.members.map(\.id)))
@@ -99,10 +101,10 @@ extension Node {
         return await answer(request)
     }
 
-    /// Answers a caller that may ask for it.
+    /// Dispatches a request that has been authorized.
     func answer(_ request: PeerRequest) async -> PeerAnswer {
         switch request {
-        // A new member would answer to the old address, and never hear of the new one.
+        // A new member would reply to the leader's old address, and never learn the new one.
         case .join where cluster.isLeader && address.readdressed != nil:
             return .tryLater(reason: "the leader has a new address, and is about to tell it")
         case .join(let applicant):
@@ -113,7 +115,7 @@ extension Node {
             return .welcome(welcome)
         case .readdress, .enrol: return await consensus.members.answer(request)
         case .renew(let id, let request, let isWanted):
-            return await credentials.certificates?.enrolment.renew(id, request, isWanted: isWanted)
+            return await credentials.certificates?.issuer.renew(id, request, isWanted: isWanted)
                 ?? .refused(reason: "members talk without TLS here")
         case .rebuild(let id, let isWanted): return permits.answer(toRebuild: id, isWanted: isWanted)
         case .baseline: do { return try consensus.answerBaseline() } catch { return .tryLater(reason: "\(error)") }
@@ -133,7 +135,7 @@ extension Node {
 }
 
 extension PeerRequest {
-    /// What a caller with this verified certificate, or none, may not ask; nil when it may.
+    /// Why a caller with this verified certificate, or with none, may not send the request; nil if it may.
     func objection(to certificate: CertificateDetails?) -> String? {
         let subject =
             switch self {

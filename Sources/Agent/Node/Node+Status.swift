@@ -1,3 +1,4 @@
+import AccessControl
 import APIModel
 import Backups
 import ClusterCore
@@ -14,7 +15,7 @@ import Replication
 import Verification
 import WANLink
 
-/// What the node says of itself and of its cluster.
+/// Builds the answers of `/status`, `/health` and `/cluster`.
 extension Node {
     var status: NodeStatus {
         let log = cluster.log
@@ -42,10 +43,10 @@ extension Node {
     /// A stopped applier reports no lag, so the log's timestamps stand in.
     var lagSeconds: Double? { backend.lagSeconds ?? cluster.ageOfTransaction(after: backend.appliedLSN) }
 
-    /// What members say of elections. The cluster's story has their outcome, and `/events` has all of it.
+    /// The event kinds that `/status` omits. The timeline has each election's outcome, and `/events` has the details.
     private static let elections: Set<String> = ["role", "leader"]
 
-    /// The last five. Routine does not push the last lines of the cluster's story out.
+    /// The five newest events, plus the three newest timeline entries.
     private var recentEvents: [EventRecord] {
         let all = history.recent.filter { !Self.elections.contains($0.kind) }.records
         let story = all.indices.filter { all[$0].kind == "cluster" }.prefix(3)
@@ -60,7 +61,7 @@ extension Node {
         }
     }
 
-    /// Until a person has dealt with them, by `wolfscale orphans` or by removing their folder.
+    /// The unresolved export of orphans. It is listed until `wolfscale orphans` resolves it, or its folder is removed.
     var orphanRecords: [OrphanRecord] {
         guard let orphans = backend.orphans, FileManager.default.fileExists(atPath: orphans.directory) else {
             return []
@@ -82,7 +83,7 @@ extension Node {
                 "a cluster of two has no automatic failover: both must run; add a third voter or a witness")
         }
         warnings += credentials.warnings
-        // Of a full disk, the warning below says more.
+        // A full disk gets a more detailed warning from flow control.
         if flow.obstacle == nil, let condition { warnings.append(condition.sentence) }
         if cluster.isPaused {
             warnings.append("repairs are paused until \(cluster.pause.until); `wolfscale resume` ends that")
@@ -109,15 +110,15 @@ extension Node {
         return backend.health
     }
 
-    /// Nil while the database does its job, and the node accepts data.
+    /// Why this node is unhealthy, and since when; nil while it is healthy.
     var condition: MemberCondition? {
         guard let problem = findProblem() else {
             problemSince = nil
             return nil
         }
-        if problemSince?.reason != problem.reason { problemSince = (problem.reason, Date()) }
+        if problemSince?.reason != problem.reason { problemSince = (problem.reason, clock.date) }
         return MemberCondition(
-            since: (problemSince?.since ?? Date()).formatted(.iso8601), reason: problem.reason,
+            since: (problemSince?.since ?? clock.date).formatted(.iso8601), reason: problem.reason,
             action: problem.action,
             advice: problem.advice, full: problem.refusesClients,
             logStalled: environment.logDisk.fault == nil ? nil : true)
@@ -152,10 +153,10 @@ extension Node {
     func memberStatus(_ member: Member) -> MemberStatus {
         var status = describe(member)
         guard cluster.isInBridge else {
-            if status.state == .offline { status.condition = absence(of: member, status.lastContactMS) }
+            if status.state == .offline { status.condition = offlineCondition(of: member, status.lastContactMS) }
             return status
         }
-        if status.state == .offline { status.condition = silence(of: member, status.lastContactMS) }
+        if status.state == .offline { status.condition = offlineSiteCondition(of: member, status.lastContactMS) }
         if status.condition != nil, status.state == .active || status.state == .lagging { status.state = .stalled }
         return status
     }
@@ -174,7 +175,7 @@ extension Node {
         }
         let progress = cluster.progress(of: member.number)
         let report = cluster.reports[member.number]
-        let contact = cluster.lastHeard[member.number].map { clock.now.duration(since: $0) }
+        let contact = cluster.timeSinceContact(with: member.number)
         var status = MemberStatus(
             member, state: state(of: member, progress, report, contact), matchLSN: progress?.match,
             appliedLSN: report?.content.applied, lastContactMS: contact.map { UInt64($0 / .milliseconds(1)) })
@@ -187,7 +188,7 @@ extension Node {
         return status
     }
 
-    /// What has not arrived there, and what is not applied.
+    /// A standby member's lag: the larger of its transfer lag and its apply lag.
     private func secondsBehind(_ report: PeerReport) -> Double? {
         report.logAgeSeconds.map { max($0, report.lagSeconds ?? 0) }
     }
@@ -200,7 +201,7 @@ extension Node {
     private func state(
         of member: Member, _ progress: PeerProgress?, _ report: ReceivedReport?, _ contact: Duration?
     ) -> MemberState {
-        // Whoever stands by waits for another site's loss, not for its own data.
+        // A member of a standby site stays a learner by design, so it does not count as joining.
         let isJoining = member.promoteTo != nil && !cluster.membership.isStandbySite(member.site)
         guard let report, let contact, contact < .milliseconds(2_500) else {
             return report == nil && isJoining ? .joining : .offline
@@ -225,16 +226,16 @@ extension Node {
         }
     }
 
-    /// For a member that does not answer.
-    private func absence(of member: Member, _ contactMS: UInt64?) -> MemberCondition {
+    /// The condition that is shown for an offline member of a cluster.
+    private func offlineCondition(of member: Member, _ contactMS: UInt64?) -> MemberCondition {
         let reason = peers.linkState(of: member.number)?.lastFailure.map { " (\($0))" } ?? ""
         return MemberCondition(
-            since: Date(timeIntervalSinceNow: -Double(contactMS ?? 0) / 1_000).formatted(.iso8601),
+            since: clock.date.addingTimeInterval(-Double(contactMS ?? 0) / 1_000).formatted(.iso8601),
             reason: "its agent does not answer\(reason)", action: nil,
-            advice: adviceOnAbsence(reason))
+            advice: offlineAdvice(reason))
     }
 
-    private func adviceOnAbsence(_ reason: String) -> String {
+    private func offlineAdvice(_ reason: String) -> String {
         if reason.contains("certificate") {
             let place = reason.contains("this node's certificate") ? "on \(identity.nodeID)" : "there"
             return
@@ -247,19 +248,19 @@ extension Node {
             + "if the host is lost for good, install a new one with the same name"
     }
 
-    /// What it means that a member's agent does not answer.
-    private func silence(of member: Member, _ contactMS: UInt64?) -> MemberCondition {
+    /// The condition that is shown for an offline member of a bridge.
+    private func offlineSiteCondition(of member: Member, _ contactMS: UInt64?) -> MemberCondition {
         let leads = primaryMember.map { $0.number == member.number } ?? (member.role == .voter)
-        let since = Date(timeIntervalSinceNow: -Double(contactMS ?? 0) / 1_000).formatted(.iso8601)
+        let since = clock.date.addingTimeInterval(-Double(contactMS ?? 0) / 1_000).formatted(.iso8601)
         var condition = MemberCondition(
             since: since, reason: "its agent does not answer", action: nil,
             advice: "run `systemctl start wolfscale` there if its host is up")
         guard member.role.hasDatabase else { return condition }
         condition.reason += leads ? ", so nothing new comes from its site" : ", so its site receives nothing"
-        // Without a majority, nobody takes over by itself.
+        // Automatic failover needs a majority.
         let voters = Set(cluster.membership.voters.map(\.number))
-        let movesByItself = voters.intersection(cluster.answeringMembers).count >= cluster.membership.quorum
-        if leads, !movesByItself, backend.state != .absent, let next = cluster.membership[identity.number] {
+        let failsOver = voters.intersection(cluster.answeringMembers).count >= cluster.membership.quorum
+        if leads, !failsOver, backend.state != .absent, let next = cluster.membership[identity.number] {
             condition.advice? += "; if the whole site is lost, run `wolfscale switchover --force` on \(next.id)"
         }
         return condition
@@ -267,7 +268,7 @@ extension Node {
 }
 
 extension [Event] {
-    /// The newest first.
+    /// The events in the API's format, newest first.
     var records: [EventRecord] {
         reversed().sorted { $0.time > $1.time }.map { event in
             EventRecord(

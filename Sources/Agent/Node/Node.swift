@@ -1,3 +1,4 @@
+import AccessControl
 import API
 import Backups
 import ClusterCore
@@ -42,7 +43,7 @@ final class Node: NodeComponent {
     /// The node's current problem, and when it was first seen.
     var problemSince: (reason: String, since: Date)?
     let raftLog: RaftNoticeLog
-    private let retention: Retention
+    private let purger: LogPurger
     private var timer: ScheduledTimer?
 
     private static let reconcileInterval = Duration.milliseconds(500)
@@ -54,10 +55,7 @@ final class Node: NodeComponent {
         leadership = Leadership(consensus)
         primarySite = PrimarySite(leadership)
         flow = FlowControl(consensus)
-        retention = Retention(
-            log: environment.cluster.log, threads: environment.threads,
-            retentionHours: configuration.wal.retentionHours, maxSizeMB: configuration.wal.maxSizeMB,
-            logger: environment.logger)
+        purger = LogPurger(consensus)
         credentials = try NodeCredentials(environment, network: network, removed: consensus.members.removed, tls: tls)
         address = OwnAddress(environment)
         story = ClusterEventRecorder(environment)
@@ -82,7 +80,7 @@ final class Node: NodeComponent {
 
     func start() {
         cluster.subscribe { [self] in handle($0) }
-        credentials.start(backups: backups)
+        credentials.start { [backups] in backups?.keys.ring = $0 }
         network.setDelegate(self)
         consensus.start(as: self) { [orphanService] in orphanService.exportAbandonedLog(from: $0) }
         admitMembers()
@@ -123,8 +121,7 @@ final class Node: NodeComponent {
         permits.resendRequests()
         peers.sendReport()
         cluster.routingChanged()
-        consensus.checkpoint(
-            applied: backend.appliedLSN, retention: retention, mayLeaveBehind: backend.traits.rebuildsAutomatically)
+        purger.checkpoint(applied: backend.appliedLSN, mayLeaveBehind: backend.traits.rebuildsAutomatically)
     }
 
     // MARK: Shutdown
@@ -152,7 +149,6 @@ final class Node: NodeComponent {
             logger.error("the database could not be stopped", metadata: ["error": "\(error)"])
         }
         timer?.cancel()
-        credentials.stop()
         orphanService.stop()
         environment.logDisk.stop()
         consensus.stop()

@@ -14,10 +14,9 @@ final class ProxyAccounts: ProxyAccountSource {
     private let waitUntilApplied: @Sendable () async -> Void
     private let elsewhere: (@Sendable (_ user: String) async throws -> [AccountRow])?
 
-    /// - Parameters:
-    ///   - database: with an account that may read `mysql.global_priv`.
-    ///   - waitUntilApplied: gives a database that follows another the time to learn of new accounts.
-    ///   - elsewhere: asks another member.
+    /// - Parameter database: Returns a login that may read `mysql.global_priv`.
+    /// - Parameter waitUntilApplied: Waits for a replica to apply new accounts.
+    /// - Parameter elsewhere: Reads the accounts from another member.
     init(
         database: @escaping @Sendable () async -> SQLConfiguration?,
         waitUntilApplied: @escaping @Sendable () async -> Void = {},
@@ -48,7 +47,7 @@ final class ProxyAccounts: ProxyAccountSource {
             guard let runner = await runner else { throw AgentError("this node has no database at the moment") }
             rows = try await AccountRow.read(named: user, runner)
         } catch {
-            // While it starts, or is replaced by a copy, clients can use the others.
+            // While the local database starts or is rebuilt, clients can still log in and use the other members.
             guard let elsewhere else { throw error }
             rows = try await elsewhere(user)
         }
@@ -93,7 +92,7 @@ extension ProxyAccount {
         var alternatives: [Method]?
         var isLocked: Bool?
         var isRole: Bool?
-        /// 0 NONE, 1 SSL, 2 X509, 3 the others.
+        /// The account's `REQUIRE` clause: 0 is NONE, 1 is SSL, 2 is X509, 3 is any other.
         var transport: Int?
 
         enum CodingKeys: String, CodingKey {
@@ -113,7 +112,7 @@ extension ProxyAccount {
         guard privileges.isRole != true else { return nil }
         let own = Privileges.Method(
             plugin: privileges.plugin, authentication: privileges.authentication)
-        // In the list an entry without a plugin stands for the account's own pair.
+        // An `auth_or` entry without a plugin refers to the account's top-level plugin and password.
         let methods = (privileges.alternatives ?? [own]).map { $0.plugin == nil ? own : $0 }
         self.init(
             host: host, user: user, methods: methods.map(Self.method),
@@ -149,7 +148,7 @@ extension ProxyAccount {
         let text = method.authentication ?? ""
         if text.isEmpty { return .empty }
         guard text.hasPrefix("*"), let digest = bytes(hex: text.dropFirst()), digest.count == 20 else {
-            // "invalid", and the passwords of before MySQL 4.1.
+            // The hash is the placeholder "invalid", or in the format from before MySQL 4.1.
             return .other(plugin: "an unusable password")
         }
         return .native(digest)

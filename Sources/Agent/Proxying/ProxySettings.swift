@@ -1,3 +1,5 @@
+import AccessControl
+import Channels
 import Config
 import Foundation
 import NIOCore
@@ -5,7 +7,7 @@ import Platform
 import Proxy
 import WANLink
 
-/// The proxy's settings out of the configuration's.
+/// Derives the proxy's settings from the configuration file.
 enum ProxySettings {
     static func make(_ configuration: Configuration, tls: ServiceTLS, number: UInt16) throws -> ProxyConfiguration {
         let proxy = configuration.proxy

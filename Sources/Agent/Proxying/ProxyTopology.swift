@@ -10,11 +10,11 @@ import ReplicatedLog
 import Replication
 import WANLink
 
-/// Makes what the proxy knows of the cluster out of what the node knows, and tells it when that changes.
+/// Derives the proxy's view of the cluster from the node's state, and updates the proxy when it changes.
 @NodeLoop
 final class ProxyTopology: NodeComponent {
-    /// Whose database takes writes: a new key is a new epoch, and sessions move.
-    private struct Key: Equatable {
+    /// Identifies the primary. When it changes, the proxy starts a new epoch and moves its sessions.
+    private struct PrimaryIdentity: Equatable {
         var leader: NodeNumber
         var term: Term
         var address: BackendAddress
@@ -24,10 +24,10 @@ final class ProxyTopology: NodeComponent {
     var environment: NodeEnvironment { node.environment }
     private var backend: any DatabaseBackend { node.backend }
     private let proxy: MySQLProxy
-    private var key: Key?
+    private var key: PrimaryIdentity?
     private var epoch: UInt64 = 0
     private var predecessorIsUnresponsive = false
-    private var told: ProxyView?
+    private var published: ProxyView?
     /// Since when no leader is known.
     private var leaderlessSince: ClusterCore.Instant?
 
@@ -38,13 +38,13 @@ final class ProxyTopology: NodeComponent {
 
     func refresh() {
         let view = view
-        guard view != told else { return }
-        told = view
+        guard view != published else { return }
+        published = view
         proxy.update(view)
         node.leadership.drain.watch(proxy.view.drain) { [proxy] in await proxy.completedDrain() }
     }
 
-    /// Tells the proxy until when reads at the leader may count on its being the leader.
+    /// Passes the expiry of the leader's lease and of the site's lease to the proxy.
     func renewLease() {
         let now = clock.now
         let left = cluster.leaderKnownUntil.map { $0.duration(since: now) } ?? .zero
@@ -76,10 +76,10 @@ final class ProxyTopology: NodeComponent {
         return view
     }
 
-    private var leader: Key? {
+    private var leader: PrimaryIdentity? {
         if cluster.isLeader {
             return backend.writableAddress.map {
-                Key(leader: environment.identity.number, term: cluster.term, address: $0)
+                PrimaryIdentity(leader: environment.identity.number, term: cluster.term, address: $0)
             }
         }
         guard let number = cluster.leader, let report = cluster.reports[number]?.content, report.database == .primary,
@@ -87,7 +87,7 @@ final class ProxyTopology: NodeComponent {
         else { return nil }
         // A bridge's site may have lost all nodes that take writes.
         if report.site != nil, report.sql == nil { return nil }
-        return Key(leader: number, term: cluster.term, address: environment.address(of: member, report))
+        return PrimaryIdentity(leader: number, term: cluster.term, address: environment.address(of: member, report))
     }
 
     private var replica: BackendAddress? {
@@ -107,7 +107,8 @@ final class ProxyTopology: NodeComponent {
 }
 
 extension NodeEnvironment {
-    /// Another machine's database is reached through that machine's agent if so configured; then it may listen on loopback only.
+    /// The address of another member's database: direct, or through its agent if tunnels are on or it listens on
+    /// loopback only.
     fileprivate func address(of member: Member, _ report: PeerReport) -> BackendAddress {
         if configuration.proxy.tunnel { return .member(member.number.rawValue) }
         guard let sql = report.sql.flatMap({ PeerAddress($0) }) else { return .member(member.number.rawValue) }
@@ -119,5 +120,59 @@ extension NodeEnvironment {
     func databaseAddress(of number: NodeNumber) -> BackendAddress? {
         guard let member = cluster.membership[number], let report = cluster.reports[number]?.content else { return nil }
         return address(of: member, report)
+    }
+}
+
+
+/// Finds the session that a KILL is for at the proxies of the other members.
+struct MemberSessions: SessionFinder {
+    let environment: NodeEnvironment
+
+    func find(_ question: KillTargetQuery, at proxy: UInt16?) async -> (SessionLocation, BackendAddress?)? {
+        let members = await environment.cluster.answeringMembers.filter {
+            $0 != environment.identity.number && (proxy == nil || $0.rawValue == proxy)
+        }
+        return await withTaskGroup(of: (SessionLocation, BackendAddress?)?.self) { group in
+            for member in members { group.addTask { await environment.find(question, at: member) } }
+            for await case let found? in group {
+                group.cancelAll()
+                return found
+            }
+            return nil
+        }
+    }
+}
+
+extension NodeEnvironment {
+    fileprivate func find(_ question: KillTargetQuery, at member: NodeNumber) async -> (
+        SessionLocation, BackendAddress?
+    )? {
+        guard let address = cluster.membership[member]?.address else { return nil }
+        guard
+            case .success(.session(let location?)) = await peers.client.ask(
+                .session(id: identity.nodeID, question), address, within: .seconds(2))
+        else { return nil }
+        return (location, databaseAddress(of: member))
+    }
+}
+
+
+/// Reaches other members' databases through their agents, and all others directly.
+struct TunnelDialler: BackendDialler {
+    let network: PeerNetwork
+    private let direct = DirectDialler()
+
+    init(network: PeerNetwork) { self.network = network }
+
+    func connect(
+        to address: BackendAddress, on eventLoop: any EventLoop,
+        initializer: @escaping @Sendable (any Channel) -> EventLoopFuture<Void>
+    ) -> EventLoopFuture<any Channel> {
+        guard case .member(let number) = address, let member = NodeNumber(rawValue: number) else {
+            return direct.connect(to: address, on: eventLoop, initializer: initializer)
+        }
+        return network.openTunnel(to: member, on: eventLoop, initializer: initializer) { channel, seen in
+            channel.pipeline.fireUserInboundEventTriggered(DatabaseVisibleAddress(address: seen))
+        }
     }
 }

@@ -1,21 +1,5 @@
 import ClusterCore
 
-/// Where a database can be reached from this proxy.
-public enum BackendAddress: Sendable, Hashable, CustomStringConvertible {
-    case tcp(host: String, port: Int)
-    /// A database on the proxy's host. Reached by Unix socket if that matches the same account, otherwise by TCP.
-    case local(socket: String, host: String, port: Int)
-    /// Through the agent of the member with this number, over the cluster's own links.
-    case member(UInt16)
-
-    public var description: String {
-        switch self {
-        case .tcp(let host, let port), .local(_, let host, let port): "\(host):\(port)"
-        case .member(let number): "member \(number)"
-        }
-    }
-}
-
 /// The proxy's snapshot of the cluster. The agent, or the standalone proxy's poller, passes a new one to
 /// ``MySQLProxy/update(_:)`` on every change.
 public struct ProxyView: Sendable, Equatable {

@@ -1,24 +1,9 @@
-/// Which session a KILL is for.
-public struct SessionQuestion: Codable, Sendable {
-    /// The connection id from a proxy's greeting, or the leader database's thread id as `CONNECTION_ID()` returns it.
-    public var connection: UInt32
-    /// KILL CONNECTION: the client's session ends with its database connection.
-    public var endsClient: Bool
-}
-
-/// The database thread on which a proxy session's statement runs.
-public struct SessionLocation: Codable, Sendable {
-    /// The connection's thread id on that database.
-    public var thread: UInt32
-    public var isAtLeader: Bool
-}
-
 /// Looks up the target of a KILL on the proxies of other members.
 public protocol SessionFinder: Sendable {
     /// - Parameter proxy: The number of the member that has the session; nil to ask all.
     /// - Returns: Nil if no proxy has the session. The address is for a session that reads from that member's own
     ///   database.
-    func find(_ question: SessionQuestion, at proxy: UInt16?) async -> (SessionLocation, BackendAddress?)?
+    func find(_ question: KillTargetQuery, at proxy: UInt16?) async -> (SessionLocation, BackendAddress?)?
 }
 
 /// The layout of the proxy's connection ids. Bit 31 is never set, because some drivers treat ids as signed. Bit 30

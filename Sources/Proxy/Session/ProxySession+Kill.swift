@@ -35,12 +35,12 @@ extension ProxySession {
                 }
                 return kill(at: found.target, victim: query ? nil : found.session)
             }
-            findElsewhere(SessionQuestion(connection: id, endsClient: !query))
+            findElsewhere(KillTargetQuery(connection: id, endsClient: !query))
         }
     }
 
     /// Looks for the KILL's victim on the other members' proxies.
-    private func findElsewhere(_ question: SessionQuestion) {
+    private func findElsewhere(_ question: KillTargetQuery) {
         let proxy = ProxyConnectionID.proxy(of: question.connection)
         let promise = eventLoop.makePromise(of: (SessionLocation, BackendAddress?)?.self)
         promise.completeWithTask { [finder = worker.shared.finder] in await finder?.find(question, at: proxy) }

@@ -6,18 +6,18 @@ import Platform
 import ReplicatedLog
 import WANLink
 
-/// Keeps the cluster's story, and puts each new line into the log and the history of this member.
+/// Maintains the cluster's timeline, and writes each new entry to this member's log and event history.
 @NodeLoop
 package final class ClusterEventRecorder: NodeComponent {
     private nonisolated static let key = "story"
 
     package let environment: NodeEnvironment
     private var story = ClusterStory()
-    /// Whose database took writes last, until when at least, and why it stopped; a member that says nothing is lost.
-    private var writer: (number: NodeNumber, until: ClusterCore.Instant, end: ClusterStory.Cause)?
+    /// The last primary, when it was last seen writable, and why it stopped. A silent member counts as lost.
+    private var lastPrimary: (number: NodeNumber, until: ClusterCore.Instant, end: ClusterStory.Cause)?
 
-    /// The era of terms in which it did.
-    private var writersEra: UInt64 = 0
+    /// The era of Raft terms in which the last primary took writes.
+    private var lastPrimaryEra: UInt64 = 0
     private var troubledSince: [NodeNumber: ClusterCore.Instant] = [:]
     private var news: [NodeNumber: MemberNews] = [:]
     private var changedAt: ClusterCore.Instant
@@ -27,12 +27,12 @@ package final class ClusterEventRecorder: NodeComponent {
         changedAt = environment.clock.now
         do {
             story = try history.store.load(ClusterStory.self, Self.key) ?? ClusterStory()
-        } catch { logger.warning("cannot read the cluster's story", metadata: ["error": "\(error)"]) }
+        } catch { logger.warning("cannot read the cluster's timeline", metadata: ["error": "\(error)"]) }
     }
 
-    /// Takes in what a member says of itself, this one included.
-    package func saw(_ report: PeerReport, of member: NodeNumber, at now: ClusterCore.Instant) {
-        saw(report.database, of: member, at: now)
+    /// Records the changes in a member's report. This member's own reports come here too.
+    package func observe(_ report: PeerReport, of member: NodeNumber, at now: ClusterCore.Instant) {
+        observe(report.database, of: member, at: now)
         guard let id = cluster.membership[member]?.id else { return }
         for (kind, text) in news[member, default: MemberNews()].take(report, of: id) {
             // The member that makes the backups records its own failures.
@@ -40,13 +40,13 @@ package final class ClusterEventRecorder: NodeComponent {
         }
     }
 
-    private func saw(_ database: ServingState, of member: NodeNumber, at now: ClusterCore.Instant) {
+    private func observe(_ database: ServingState, of member: NodeNumber, at now: ClusterCore.Instant) {
         switch database {
-        // It looks writable, but its commits wait.
-        case .primary where writer?.number == member && isDiskFull(at: member): writer?.end = .fullDisk
-        case .primary: (writer, writersEra) = ((member, now, .lostMember), cluster.term.era)
-        case .draining where writer?.number != member || writer?.end != .handover: writer = (member, now, .handover)
-        default: if writer?.number == member, writer?.end == .lostMember { writer?.end = .lostDatabase }
+        // A primary with a full disk reports that it is writable, but its commits are blocked.
+        case .primary where lastPrimary?.number == member && isDiskFull(at: member): lastPrimary?.end = .fullDisk
+        case .primary: (lastPrimary, lastPrimaryEra) = ((member, now, .lostMember), cluster.term.era)
+        case .draining where lastPrimary?.number != member || lastPrimary?.end != .handover: lastPrimary = (member, now, .handover)
+        default: if lastPrimary?.number == member, lastPrimary?.end == .lostMember { lastPrimary?.end = .lostDatabase }
         }
     }
 
@@ -55,11 +55,11 @@ package final class ClusterEventRecorder: NodeComponent {
             ? cluster.isDiskFull : peers.linkState(of: member)?.peerObstacle.isEmpty == false
     }
 
-    /// The leader tells who is gone, and who is back.
+    /// On the leader, records which members have gone offline, returned, or become unhealthy.
     package func lookAtMembers() {
         let now = clock.now
-        if let own = cluster.report(of: identity.number) { saw(own, of: identity.number, at: now) }
-        // A leader that has stood still has heard of nobody.
+        if let own = cluster.report(of: identity.number) { observe(own, of: identity.number, at: now) }
+        // A leader that was itself stalled would take all members for offline.
         guard cluster.isQuorumReachable else { return troubledSince = [:] }
         let contacts = cluster.others.compactMap { member in
             cluster.lastHeard[member.number].map {
@@ -68,45 +68,46 @@ package final class ClusterEventRecorder: NodeComponent {
                     reason: peers.linkState(of: member.number)?.lastFailure)
             }
         }
-        tell(story.look(at: contacts, nowMs: nowMs))
+        record(story.look(at: contacts, nowMs: nowMs))
         for member in cluster.membership.members {
             guard let report = cluster.report(of: member.number) else { continue }
             let since = troubledSince[member.number] ?? now
             troubledSince[member.number] = report.condition == nil ? nil : since
-            // An ordinary start is no trouble.
+            // A normal start is not reported as a problem.
             let isStarting =
                 [.starting, .recovering].contains(report.database)
                 || report.condition?.reason.hasPrefix(MemberCondition.starting) == true
             if isStarting, now.duration(since: since) < .seconds(30) { continue }
             let trouble = report.condition.map { (String($0.reason.prefix(300)), now.duration(since: since)) }
             let isGrave = [.diverged, .rebuilding].contains(report.database)
-            tell(story.look(at: member.id, trouble: trouble, isGrave: isGrave, nowMs: nowMs))
+            record(story.look(at: member.id, trouble: trouble, isGrave: isGrave, nowMs: nowMs))
         }
     }
 
-    /// The story is larger than all the rest of a report. So it goes for a second after each change, and then in every tenth.
+    /// Adds the timeline to a report. It is large, so it is sent for one second after each change, and then for one
+    /// second in ten.
     package func fill(_ report: inout PeerReport) {
         guard clock.now.duration(since: changedAt).components.seconds % 10 == 0 else { return }
         report.story = story.lines.filter { !$0.kind.isAboutTrouble }
         report.troubles = story.lines.filter(\.kind.isAboutTrouble)
     }
 
-    package func heard(_ lines: [ClusterStory.Line]) { tell(story.add(lines)) }
+    package func merge(_ lines: [ClusterStory.Line]) { record(story.add(lines)) }
 
-    /// This member's database takes writes now.
+    /// Records that this member's database has become the primary.
     package func leads() {
         let now = clock.now
-        tell(
+        record(
             story.leads(
-                identity.nodeID, after: writer.flatMap { cluster.membership[$0.number]?.id },
-                cluster.term.era > writersEra ? .lostSite : writer?.end ?? .lostMember,
-                waited: writer.map { now.duration(since: $0.until) }, nowMs: nowMs))
-        saw(.primary, of: identity.number, at: now)
+                identity.nodeID, after: lastPrimary.flatMap { cluster.membership[$0.number]?.id },
+                cluster.term.era > lastPrimaryEra ? .lostSite : lastPrimary?.end ?? .lostMember,
+                waited: lastPrimary.map { now.duration(since: $0.until) }, nowMs: nowMs))
+        observe(.primary, of: identity.number, at: now)
     }
 
     private var nowMs: Int64 { Int64(clock.date.timeIntervalSince1970 * 1_000) }
 
-    private func tell(_ lines: [ClusterStory.Line]) {
+    private func record(_ lines: [ClusterStory.Line]) {
         guard !lines.isEmpty else { return }
         changedAt = clock.now
         for line in lines {
@@ -136,7 +137,7 @@ struct MemberNews {
             if let known { news.append((.upgrade, "\(id) runs \(name) \(now) now, instead of \(known)")) }
             known = now
         }
-        // What the first report has is not new.
+        // Orphans in a member's first report are not a new event.
         if agent != nil, let file = report.orphans, file != orphans {
             news.append((.orphans, "\(id) had transactions that the cluster has not. Look at them there: \(file)"))
         }

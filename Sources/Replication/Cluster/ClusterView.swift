@@ -181,7 +181,7 @@ package final class ClusterView: @NodeLoop RaftState {
     package var otherSites: [Member] { others.filter { ($0.promoteTo ?? $0.role).hasDatabase } }
 }
 
-/// The last answer to the question when the first transaction after an entry was appended.
+/// A cached lookup of when the leader appended the first transaction after an LSN.
 struct AppendTimeLookup {
     var found: (after: LSN, appendedMs: UInt64?, at: ClusterCore.Instant)?
     var isInFlight = false

@@ -3,11 +3,14 @@ import Foundation
 import Logging
 import Platform
 
-/// Writes to the ``StateStore``, in order and on a thread of its own: a slow disk must not hold up heartbeats and commits.
+/// Records events and other state in the ``StateStore``. Writes run in order on their own thread, so that a slow disk
+/// cannot delay heartbeats and commits.
 @NodeLoop
 package final class EventHistory {
     package let store: StateStore
-    private let cluster: ClusterView?
+    let clock: any NodeClock
+    /// The term and commit index with which events are stamped.
+    private let position: @NodeLoop () -> LogPosition
     private let logger: Logger
     private let queue = DispatchQueue(label: "history")
     private var pending = 0
@@ -15,11 +18,12 @@ package final class EventHistory {
     package private(set) var recent: [Event] = []
 
     private static let recentMax = 50
-    /// While the disk stands still, more are dropped.
+    /// The limit of queued writes. While the disk is stalled, further writes are dropped.
     private static let pendingMax = 10_000
 
-    init(_ store: StateStore, cluster: ClusterView? = nil, logger: Logger) {
-        self.cluster = cluster
+    init(_ store: StateStore, clock: any NodeClock = SystemClock(), logger: Logger, position: @escaping @NodeLoop () -> LogPosition = { .zero }) {
+        self.clock = clock
+        self.position = position
         self.store = store
         self.logger = logger
         recent = read(last: Self.recentMax)
@@ -31,14 +35,13 @@ package final class EventHistory {
     }
 
     package func record(_ kind: String, _ reason: String, at time: Date? = nil) {
-        guard let cluster else { return }
         let event = Event(
-            time: time ?? cluster.clock.date, kind: kind, reason: reason, term: cluster.term, lsn: cluster.committed)
+            time: time ?? clock.date, kind: kind, reason: reason, term: position().term, lsn: position().lsn)
         recent = recent.suffix(Self.recentMax - 1) + [event]
         later { try $0.record(event) }
     }
 
-    /// After all that was asked for before.
+    /// Queues a write behind all earlier ones.
     package func later(_ write: @escaping @Sendable (StateStore) throws -> Void) {
         guard pending < Self.pendingMax else { return }
         pending += 1
@@ -54,7 +57,7 @@ package final class EventHistory {
     /// Blocks until everything is written.
     package func flush() { queue.sync {} }
 
-    /// Oldest first.
+    /// Reads the latest stored events, oldest first.
     package nonisolated func events(last count: Int) async -> [Event] {
         await withCheckedContinuation { answer in queue.async { answer.resume(returning: self.read(last: count)) } }
     }

@@ -5,30 +5,30 @@ import Platform
 import ReplicatedLog
 import WANLink
 
-/// Asks other members for something, as to be let into the cluster.
+/// Sends requests to other members, including the request to join.
 @NodeLoop
 package struct MemberClient {
     package let network: any PeerTransport
     package let logger: Logger
-    /// How long it goes on when no member answers at all. While one says "try later", it waits for as long as it takes: the
-    /// cluster may need another member before it can decide anything.
-    let patience: Duration
 
-    package nonisolated init(network: any PeerTransport, logger: Logger, patience: Duration = .seconds(60)) {
+    /// How long a join is retried while no member responds. "Try later" resets it, because the cluster may need another
+    /// member before it can commit anything.
+    private static let joinTimeout = Duration.seconds(60)
+
+    package nonisolated init(network: any PeerTransport, logger: Logger) {
         self.network = network
         self.logger = logger
-        self.patience = patience
     }
 
-    /// Asks members to be let in until one of them says yes or no.
-    package func join(_ applicant: PeerRequest.Applicant, through addresses: [String]) async throws
+    /// Asks members to admit this node until one of them accepts or refuses.
+    package func join(_ applicant: PeerRequest.Applicant, through addresses: [String], clock: any NodeClock) async throws
         -> PeerAnswer.Welcomed
     {
-        var lastAnswer = ContinuousClock.now
+        var lastAnswer = clock.now
         var candidates = addresses
         var lastReason = "no answer"
         var hungUp = 0
-        while ContinuousClock.now < lastAnswer + patience {
+        while clock.now < lastAnswer + Self.joinTimeout {
             for address in candidates {
                 var reason = "\(address) sent an unexpected answer"
                 switch await ask(.join(applicant), address) {
@@ -38,7 +38,7 @@ package struct MemberClient {
                     candidates = [leader] + addresses.filter { $0 != leader }
                     reason = "\(address) refers to the leader at \(leader)"
                 case .success(.tryLater(let why)):
-                    lastAnswer = .now
+                    lastAnswer = clock.now
                     reason = "\(address): \(why)"
                 case .success(.done), .success(.certificate), .success(.baseline), .success(.checks),
                     .success(.accounts), .success(.session), .success(.recovery), .success(.orphans):
@@ -53,14 +53,14 @@ package struct MemberClient {
                 lastReason = reason
             }
             if !network.isSecured, hungUp >= Self.hungUpMax { throw Self.needsCertificate(applicant.id, addresses[0]) }
-            try await Task.sleep(for: .milliseconds(500))
+            try await clock.sleep(for: .milliseconds(500))
         }
         throw AgentError(
-            "no member answered within \(patience). The last attempt failed with: \(lastReason). Check the address, that the cluster has a leader "
+            "no member answered within \(Self.joinTimeout). The last attempt failed with: \(lastReason). Check the address, that the cluster has a leader "
                 + "(`wolfscale status` there), and that \(applicant.address) can be reached from it")
     }
 
-    /// A member that talks TLS hangs up on whoever does not.
+    /// After this many closed connections, the cluster presumably requires TLS.
     private static let hungUpMax = 6
 
     private static func needsCertificate(_ id: String, _ address: String) -> AgentError {

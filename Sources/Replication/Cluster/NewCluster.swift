@@ -8,7 +8,7 @@ import ReplicatedLog
 /// Makes the log of a new cluster whose only member is this node.
 package struct NewCluster {
     package let configuration: Configuration
-    /// Where other members reach this node.
+    /// The port on which other members reach this node.
     package let port: Int
     package var galera: GaleraIdentity?
     package let logger: Logger
@@ -20,9 +20,9 @@ package struct NewCluster {
         self.logger = logger
     }
 
-    /// What the database holds already. Other members get it by a copy.
+    /// The existing data with which a cluster starts. Other members receive it as a copy.
     package struct Data {
-        /// The log continues after it.
+        /// The baseline after which the log starts.
         package var position = LogPosition(lsn: LSN(1), term: Term(1))
         package var state: GTIDState
 

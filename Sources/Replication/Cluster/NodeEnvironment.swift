@@ -14,7 +14,7 @@ package final class NodeEnvironment {
     package let configuration: Configuration
     package nonisolated let identity: MemberIdentity
     package let logger: Logger
-    package let clock: any NodeClock
+    package nonisolated let clock: any NodeClock
     /// The pool for blocking work, such as file I/O.
     package let threads: NIOThreadPool
     package let cluster: ClusterView
@@ -33,7 +33,7 @@ package final class NodeEnvironment {
         self.clock = clock
         self.threads = threads
         cluster = ClusterView(replica, clock: clock, threads: threads)
-        history = EventHistory(store, cluster: cluster, logger: logger)
+        history = EventHistory(store, clock: clock, logger: logger) { [cluster] in LogPosition(lsn: cluster.committed, term: cluster.term) }
         peers = PeerMessenger(cluster, transport: transport, history: history, logger: logger)
         jobs = JobRunner(clock: clock, logger: logger)
         logDisk = DiskWatch(

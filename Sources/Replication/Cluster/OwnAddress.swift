@@ -14,7 +14,7 @@ package final class OwnAddress: NodeComponent {
 
     package init(_ environment: NodeEnvironment) { self.environment = environment }
 
-    /// This member with the addresses of its configuration, if the others know other ones.
+    /// This member with its configured addresses; nil if the membership already has them.
     package var readdressed: Member? {
         guard let known = cluster.membership[identity.number] else { return nil }
         var wanted = known
@@ -24,7 +24,7 @@ package final class OwnAddress: NodeComponent {
         return wanted == known ? nil : wanted
     }
 
-    /// Asks the leader to note this node's addresses when they were changed in the configuration.
+    /// Asks the leader to record this node's addresses if they have changed.
     package func update() {
         guard let wanted = readdressed else { return }
         readdressing.startIfDue { [self] in

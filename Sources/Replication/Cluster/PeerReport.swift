@@ -6,105 +6,108 @@ import NIOCore
 import ReplicatedLog
 import WANLink
 
-/// What a node tells the others about itself twice a second, for `/cluster` and for the choice of a successor.
+/// The status that each member sends to the others twice a second.
+///
+/// It has over 20 stored properties because it is one flat JSON object on the wire. Older releases may omit any
+/// optional field.
 package struct PeerReport: Codable, Sendable {
     package var applied: LSN
     package var last: LSN
-    /// As `database` in `/status`: the state of its database role.
+    /// The state of the sender's database, as `/status` shows it.
     package var database: ServingState
     /// Whether the database could become the primary.
     package var mayLead: Bool
-    /// Raft's term; missing in reports of older versions, as what follows.
+    /// The sender's Raft term.
     package var term: Term?
-    /// `host:port` of the database, as far as that is reachable from elsewhere.
+    /// The `host:port` at which other hosts reach the sender's database.
     package var sql: String?
-    /// The leader's word on who needs entries that its log no longer has.
+    /// Sent by the leader: the members that need entries which its log no longer has.
     package var leftBehind: [NodeNumber]?
     /// How old the oldest transaction is that the database has not applied; nil when that is not known.
     package var lagSeconds: Double?
-    /// Why its database neither follows nor leads.
+    /// Why the sender's database cannot be proven to match the log.
     package var doubt: Doubt?
     /// The entry at which the cluster last continued with a database that was in doubt. Older databases need a copy.
     package var trustedAt: LSN?
-    /// The tables and files that its database cannot read.
+    /// The tables and files that the sender's database cannot read.
     package var damaged: [String]?
-    /// A digest of its database's settings that change results.
+    /// A digest of the server variables that affect query results.
     package var settingsDigest: String?
-    /// These settings, while another member's digest differs.
+    /// The variables behind ``settingsDigest``, sent only while another member's digest differs.
     package var settings: [String: String]?
-    /// Whether a client keeps its database from applying the log. If it is elected, such clients are disconnected.
+    /// Whether a client's lock blocks the applier. A promotion disconnects such clients.
     package var waitsForLock: Bool?
-    /// The leader's word on how far the members have to go that are far behind, by their numbers.
+    /// Sent by the leader: the progress of members that are far behind, by member number.
     package var catchUps: [String: CatchUpProgress]?
-    /// Of a bridge's member: its site.
+    /// The status of the sender's Galera site.
     package var site: BridgeSiteStatus?
-    /// Of a bridge's member: whether it uses TLS for its Galera nodes.
+    /// Whether the sender uses TLS for its Galera nodes.
     package var nodeTLS: Bool?
-    /// Of a bridge's member: the `gtid_slave_pos` of its Galera nodes, merged.
+    /// The merged `gtid_slave_pos` of the sender's Galera nodes.
     package var replicated: String?
-    /// Tells which of the HTTP API's tokens it knows.
+    /// A fingerprint of the API tokens that the sender knows.
     package var tokens: String?
-    /// Where the newest membership stands in the log that it knows.
+    /// The LSN of the newest membership that the sender knows.
     package var membership: LSN?
     /// The transaction at which the database stopped applying the log for good.
     package var stoppedAt: String?
-    /// While its database is replaced by a copy.
+    /// The progress of a running rebuild.
     package var rebuild: MemberRebuildStatus?
-    /// The id of the last rebuild request that it has received, or 0. Nil in releases that acknowledge none.
+    /// The id of the last rebuild request that the sender received, or 0. Nil in releases that acknowledge none.
     package var rebuildRequest: UInt32?
-    /// When its database was last replaced by a copy.
+    /// When the sender's database was last rebuilt.
     package var copiedAt: String?
-    /// Why its database is not active.
+    /// Why the sender is unhealthy; nil if it is not.
     package var condition: MemberCondition?
     package var pause: Pause?
-    /// The libraries of plugins that its database has loaded.
+    /// The plugin libraries that the sender's database has loaded.
     package var plugins: [String]?
-    /// Of the leader's database: events that somebody switched off, as `schema.name`.
+    /// Sent by the leader: the disabled scheduled events, as `schema.name`.
     package var disabledEvents: [String]?
-    /// Of a bridge's primary site.
+    /// Sent by a bridge's primary site: the state of its event scheduler.
     package var siteEvents: SiteEvents?
-    /// The term of its last entry.
+    /// The term of the sender's last log entry.
     package var lastTerm: Term?
-    /// Where the present era of terms begins in its log, after a recovery without a majority.
+    /// The first LSN after the latest forced recovery, in the sender's log.
     package var eraStart: LSN?
-    /// Whether it could make backups.
+    /// Whether the sender is able to take backups.
     package var canMakeBackups: Bool?
-    /// The ids of the keys with which it can read backups. Nil without a destination, and in releases without a key ring.
+    /// The ids of the sender's backup keys. Nil without a backup destination, and in releases without a key ring.
     package var backupKeys: [String]?
-    /// The leader's word on who makes them.
+    /// Sent by the leader: the member that is assigned to take backups.
     package var backupKeeper: NodeNumber?
-    /// Of the member that makes them.
+    /// Sent by the member that takes backups: their status.
     package var backup: BackupStatus?
-    /// The leader's, of the members' rows.
+    /// Sent by the leader: the status of `wolfscale verify`.
     package var verification: VerificationStatus?
-    /// While an administrator waits for one there. The time of the request, in milliseconds since 1970, is only its name.
+    /// Identifies a pending backup request at the sender. It is a time in milliseconds, but is used only as an id.
     package var backupAskedMs: Int64?
-    /// For the web console, which shows what flows in the whole cluster.
+    /// The sender's commit and link counters, for the web console.
     package var traffic: MemberTraffic?
-    /// For `wolfscale upgrade`.
+    /// The sender's agent and MariaDB versions, for `wolfscale upgrade`.
     package var software: MemberSoftware?
-    /// For the receiver's requests to the sender's HTTP API; another one for each member.
+    /// The key with which the receiver authenticates at the sender's HTTP API. Each receiver gets its own.
     package var apiKey: String?
-    /// Whether its HTTP API takes requests over the members' links.
+    /// Whether the sender's HTTP API accepts requests over the links between members.
     package var apiByLink: Bool?
-    /// Members whose key was stolen, and since when only newer certificates count.
+    /// For each member whose key was stolen, the time before which its certificates are revoked.
     package var renewedKeys: [String: Date]?
-    /// What happened to the cluster lately.
+    /// The recent entries of the cluster's timeline.
     package var story: [ClusterStory.Line]?
-    /// Its `cluster.site_takeover`; missing in releases that know neither that nor feeders.
+    /// The sender's `cluster.site_takeover`. Nil in releases without standby messages.
     package var siteTakeover: Bool?
-    /// Of a member that stands by: it has all that was committed so long ago.
+    /// How many seconds a standby member's log is behind the leader's commits.
     package var logAgeSeconds: Double?
-    /// The lines of the story that older releases cannot read.
+    /// The timeline entries about unhealthy members, sent separately because older releases cannot decode them.
     package var troubles: [ClusterStory.Line]?
-    /// The file with transactions that only its database had, until a person has removed it.
+    /// The path of the sender's unresolved export of orphan transactions.
     package var orphans: String?
     /// The id of the drain that the leader announces before a planned move.
     package var drain: UInt32?
     /// The last drain that the member's proxy completed; nil if it has no proxy that can drain.
     package var drained: UInt32?
 
-    /// With what every release says.
+    /// Creates a report with the fields that every release sends.
     package init(applied: LSN, last: LSN, database: ServingState, mayLead: Bool) {
         self.applied = applied
         self.last = last
@@ -113,7 +116,7 @@ package struct PeerReport: Codable, Sendable {
     }
 }
 
-/// A report and when it came.
+/// A peer's report with its time of arrival.
 package struct ReceivedReport: Sendable {
     package var content: PeerReport
     package var at: ClusterCore.Instant
@@ -123,7 +126,7 @@ package struct ReceivedReport: Sendable {
         self.at = at
     }
 
-    /// A member that is silent for so long may be gone.
+    /// The age at which a report is stale, and its sender may be offline.
     static let lifetime = Duration.milliseconds(2_500)
 
     package func recent(_ now: ClusterCore.Instant) -> PeerReport? {

@@ -1,45 +1,44 @@
+import MariaDBClient
 import APIModel
 import ClusterCore
 import DataTransfer
 import Foundation
 import NIOCore
-import Proxy
 import ReplicatedLog
 
-/// What a node asks of a member over a request connection. JSON on the wire.
+/// A request from one node to another. JSON on the wire.
 package enum PeerRequest: Codable, Sendable {
-    /// Let me into the cluster, or give me again what I was given.
+    /// Asks to join the cluster. Repeating the request returns the same answer.
     case join(Applicant)
-    /// My addresses have changed.
+    /// Updates the sender's addresses or Galera identity in the membership.
     case readdress(Member)
-    /// Give me a certificate: from a node that has none yet, to the one that gave it a token.
+    /// Exchanges a join token for a node's first certificate, at the member that issued the token.
     case enrol(Enrolment)
-    /// Sign my next certificate.
-    /// - Parameters:
-    ///   - request: A signing request, PEM.
-    ///   - isWanted: An administrator asked for it.
+    /// Asks for a renewed certificate.
+    /// - Parameter request: A certificate signing request in PEM.
+    /// - Parameter isWanted: An administrator requested the renewal.
     case renew(id: String, request: String, isWanted: Bool)
 
-    /// May my database be replaced by a copy now? - Parameter isWanted: an administrator asked for it.
+    /// Asks the leader for permission to rebuild. `isWanted` is set if an administrator requested the rebuild.
     case rebuild(id: String, isWanted: Bool)
-    /// Where does a log that begins now begin?
+    /// Asks the leader for the position at which a new log starts.
     case baseline(id: String)
-    /// Which checksums has your database computed? - Parameter through: Answer when it has applied this entry.
+    /// Fetches the checksums of a verification run, once the receiver has applied the log through an LSN.
     case checks(id: String, run: String, through: LSN)
-    /// Which accounts of this name does your database know?
+    /// Fetches the database accounts with a user name, for a proxy login.
     case accounts(id: String, user: String)
-    /// Where does your proxy's session run its statement? It is to be killed.
-    case session(id: String, SessionQuestion)
-    /// Of a bridge: for the comparison of the sites' rows.
+    /// Locates the proxy session that a `KILL` refers to.
+    case session(id: String, KillTargetQuery)
+    /// A step in the comparison of two Galera sites.
     case site(id: String, SiteRequest)
 
-    /// You have more of the log than I: go on without those that are lost.
+    /// Forwards a forced recovery to a member whose log is more up to date.
     case recover(id: String, RecoveryRequest)
-    /// Write my orphans to your database.
+    /// Applies the sender's orphan transactions on the leader.
     case orphans(id: String, OrphanTransfer)
 
     package struct Enrolment: Codable, Sendable {
-        /// The token's.
+        /// The join token's secret.
         package var secret: [UInt8]
         /// A signing request, PEM.
         package var request: String
@@ -52,16 +51,16 @@ package enum PeerRequest: Codable, Sendable {
 
     package struct Applicant: Codable, Sendable {
         package var id: String
-        /// What it wants to be in the end; a voter begins as a learner.
+        /// The node's final role. A voter joins as a learner and is promoted later.
         package var role: Role
         package var site: String
         package var address: String
         package var api: String
         /// The configured `cluster.name`; empty accepts any.
         package var clusterName: String
-        /// The Galera cluster beside it, for a member of a bridge.
+        /// The Galera cluster that the node serves, if it joins a bridge.
         package var galera: GaleraIdentity?
-        /// The empty log that it comes with; nil from an earlier release.
+        /// The id of the node's empty log; nil from an earlier release.
         package var log: LogID?
 
         package init(
@@ -83,9 +82,9 @@ package enum PeerRequest: Codable, Sendable {
 package enum PeerAnswer: Codable, Sendable {
     case welcome(Welcomed)
     case done
-    /// This node does not lead; that one does.
+    /// Redirects the request to the leader.
     case askLeader(address: String)
-    /// Nobody leads now, or the answer can't be known yet: ask again.
+    /// A temporary failure, such as a missing leader. The sender should retry.
     case tryLater(reason: String)
     case refused(reason: String)
     case certificate(Issued)
@@ -97,7 +96,7 @@ package enum PeerAnswer: Codable, Sendable {
     case orphans(OrphanTransfer.Answer)
 
     package struct Issued: Codable, Sendable {
-        /// PEM, both.
+        /// The issued certificate. It and the CA's certificate are in PEM.
         package var certificate: String
         package var ca: String
 
@@ -113,11 +112,11 @@ package enum PeerAnswer: Codable, Sendable {
         package var clusterSecret: [UInt8]
         package var number: NodeNumber
         package var membership: Membership
-        /// Where that membership stands in the log; nil from an earlier release.
+        /// The log position of ``membership``; nil from an earlier release.
         package var position: LogPosition?
-        /// Who was removed, and when: older certificates of theirs are worth nothing.
+        /// When each former member was removed. Its older certificates are revoked.
         package var removed: [String: Date]?
-        /// Whether a copy of the data takes less time than the log.
+        /// Whether copying the database is faster than replaying the log.
         package var isCopyQuicker: Bool?
     }
 }
@@ -129,21 +128,73 @@ extension ByteBuffer {
     }
 }
 
-/// What the primary site asks of the other one while it compares their rows and definitions.
+/// A request from the primary site to a standby site while their rows and schemas are compared.
 package enum SiteRequest: Codable, Sendable {
-    /// Apply nothing more.
+    /// Pauses the standby site's applier.
     case hold
-    /// Apply the log through this entry, whose transaction is `gtid`. Hold the rows as of then, and go on applying.
+    /// Applies the log through this entry, whose transaction is `gtid`, takes a snapshot, and resumes applying.
     case look(through: LSN, gtid: String)
     case sum(ComparedTable, ComparedTable.Range)
     case rows(ComparedTable, ComparedTable.Range)
     case close
-    /// A checksum for each bucket of these definitions.
+    /// Fetches a checksum for each hash bucket of schema or account definitions.
     case definitionSums(DefinitionScope)
-    /// The definitions in some buckets.
+    /// Fetches the schema or account definitions in the given hash buckets.
     case definitions(DefinitionScope, buckets: [Int])
     /// The user name of the site's agent.
     case agentUser
     /// The accounts that a reload of the site has kept.
     case keptAccounts
+}
+
+
+/// A request to the leader from a member that has orphan transactions. JSON on the wire.
+package enum OrphanTransfer: Codable, Sendable {
+    /// Apply the transactions that this chunk completes.
+    case apply(OrphanChunk)
+    /// Which of these orphans were applied before?
+    case findApplied(digests: [String])
+
+    package enum Answer: Codable, Sendable {
+        case outcomes([OrphanOutcome])
+        case applied(digests: [String])
+    }
+}
+
+/// A piece of the binlog events of an export. It may end inside an event.
+package struct OrphanChunk: Codable, Sendable {
+    /// Identifies the transfer to which this chunk belongs.
+    package var job: String
+    package var isDryRun: Bool
+    /// How many bytes the earlier chunks had.
+    package var offset = 0
+    package var events = Data()
+
+    package init(job: String, isDryRun: Bool) {
+        self.job = job
+        self.isDryRun = isDryRun
+    }
+}
+
+
+/// One row of `mysql.global_priv`. A member whose own database cannot be asked gets them from the leader.
+package struct AccountRow: Codable, Sendable {
+    package var host: String
+    package var user: String
+    package var privileges: String
+
+    /// Reads the accounts with this user name, and the anonymous accounts.
+    package static func read(named user: String, _ runner: SQLRunner) async throws(SQLError) -> [AccountRow] {
+        // The table is utf8mb3, so a name with four-byte characters can match only an anonymous account.
+        let name = user.unicodeScalars.allSatisfy { $0.value <= 0xFFFF } ? user : ""
+        let rows = try await runner.run { session throws(SQLError) in
+            try session.execute(
+                "SELECT Host, User, Priv FROM mysql.global_priv WHERE User = ? OR User = ''", [.string(name)]
+            ).rows
+        }
+        return rows.compactMap { row in
+            guard row.count == 3, let host = row[0], let name = row[1], let text = row[2] else { return nil }
+            return AccountRow(host: host, user: name, privileges: text)
+        }
+    }
 }

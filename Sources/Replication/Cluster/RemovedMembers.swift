@@ -5,80 +5,80 @@ import Platform
 import ReplicatedLog
 import WANLink
 
-/// Whose certificates are worth nothing if they are older than a certain moment: of those who were removed from the cluster, even if a
-/// node of that name joins again, and of members whose key was stolen.
+/// Revokes the older certificates of removed members, even if a node of the same name joins again, and of members whose
+/// key was stolen.
 @NodeLoop
 package final class RemovedMembers {
-    private struct Book: Codable {
+    private struct RevocationList: Codable {
         var members: Set<String> = []
         var removed: [String: Date] = [:]
         /// When members got a new key, because the old one was stolen.
         var renewed: [String: Date]?
     }
 
-    /// The oldest are forgotten beyond it.
+    /// The limit of remembered removals. The oldest are dropped first.
     nonisolated static let removedMax = 4_096
     private static let key = "removals"
 
     private let history: EventHistory
-    private var book = Book()
+    private var list = RevocationList()
 
     init(history: EventHistory, logger: Logger) {
         self.history = history
         do {
             if let bytes = try history.store.value(Self.key) {
-                book = try JSONDecoder().decode(Book.self, from: Data(bytes))
+                list = try JSONDecoder().decode(RevocationList.self, from: Data(bytes))
             }
         } catch { logger.error("cannot read the list of removed members", metadata: ["error": "\(error)"]) }
     }
 
-    /// What a node that joins is told.
-    var all: [String: Date] { book.removed }
+    /// When each former member was removed. A joining node receives this.
+    var all: [String: Date] { list.removed }
 
-    /// What members tell each other again and again, since one may have been away.
-    package var renewed: [String: Date]? { book.renewed }
+    /// When stolen keys were replaced. Every report repeats this, because a member may have been offline.
+    package var renewed: [String: Date]? { list.renewed }
 
-    /// - Returns: whether there was something new.
+    /// Merges key replacements that another member reported. Returns whether any was new.
     package func learn(renewed: [String: Date]) -> Bool {
-        let known = book.renewed ?? [:]
-        // A member's clock may be wrong, but a certificate of the future would lock its owner out.
-        let all = known.merging(renewed.filter { $0.value < Date() + 300 }) { max($0, $1) }
-            .filter { book.members.contains($0.key) }
+        let known = list.renewed ?? [:]
+        // Ignore times in the future, from a wrong clock: they would revoke the member's new certificate too.
+        let all = known.merging(renewed.filter { $0.value < history.clock.date + 300 }) { max($0, $1) }
+            .filter { list.members.contains($0.key) }
         guard all != known else { return false }
-        book.renewed = all
+        list.renewed = all
         save()
         return true
     }
 
-    /// A membership is committed.
+    /// Records the members that a newly committed membership has removed.
     package func committed(_ membership: Membership, now: Date = Date()) {
         let members = Set(membership.members.map(\.id))
-        guard members != book.members else { return }
-        for id in book.members.subtracting(members) { book.removed[id] = now }
-        book.members = members
-        while book.removed.count > Self.removedMax, let oldest = book.removed.min(by: { $0.value < $1.value }) {
-            book.removed[oldest.key] = nil
+        guard members != list.members else { return }
+        for id in list.members.subtracting(members) { list.removed[id] = now }
+        list.members = members
+        while list.removed.count > Self.removedMax, let oldest = list.removed.min(by: { $0.value < $1.value }) {
+            list.removed[oldest.key] = nil
         }
         save()
     }
 
-    private func save() { history.later { [book, key = Self.key] in try $0.save(book, as: key) } }
+    private func save() { history.later { [list, key = Self.key] in try $0.save(list, as: key) } }
 
-    /// Keeps what the cluster knows for a node that has just joined, before it runs.
+    /// Stores the cluster's removals for a node that has just joined, before it starts.
     package nonisolated static func learn(_ removed: [String: Date], in store: StateStore) throws {
         guard !removed.isEmpty else { return }
-        try store.set("removals", to: [UInt8](try JSONEncoder().encode(Book(removed: removed))))
+        try store.set("removals", to: [UInt8](try JSONEncoder().encode(RevocationList(removed: removed))))
     }
 
-    /// Why a certificate counts no more; nil when it does.
+    /// Why a certificate is revoked; nil if it is not.
     package func objection(to certificate: CertificateDetails?) -> String? {
-        // Certificates count in seconds.
+        // A certificate's issue time has a resolution of one second.
         guard let certificate, let name = certificate.name else { return nil }
         let isOlder = { (moment: Date?) in moment.map { certificate.issuedAt.addingTimeInterval(1) < $0 } ?? false }
-        if let renewed = book.renewed?[name], isOlder(renewed) {
+        if let renewed = list.renewed?[name], isOlder(renewed) {
             return "the key of \(name) was replaced on \(renewed.formatted(.iso8601)), and this certificate is older"
         }
-        guard let removed = book.removed[name], isOlder(removed) else { return nil }
+        guard let removed = list.removed[name], isOlder(removed) else { return nil }
         return
             "\(name) was removed on \(removed.formatted(.iso8601)), and this certificate is older; it needs a new one: "
             + "wolfscale cert token, or wolfscale cert issue \(name)"

@@ -1,11 +1,12 @@
-/// What the primary site says of the events of `CREATE EVENT`. The next primary site goes on with it.
+/// The state of the primary site's event scheduler, which the next primary site restores.
 package struct SiteEvents: Codable, Sendable, Equatable {
     /// Whether `event_scheduler` is on.
     package var run: Bool
-    /// Those that somebody has switched off, as `schema.name`; nil while that is not known. Then none is enabled anywhere.
+    /// The disabled events, as `schema.name`. While this is unknown, the agent enables no event.
     var disabled: [String]?
 
-    /// One node's. In Galera, an event is enabled on one node, and `SLAVESIDE_DISABLED` on all others.
+    /// The scheduled events of one Galera node. An event is enabled on one node, and `SLAVESIDE_DISABLED` on all
+    /// others.
     package struct Node: Sendable, Equatable {
         package var runs: Bool
         /// `schema.name` → `status` in `mysql.event`.
@@ -19,16 +20,16 @@ package struct SiteEvents: Codable, Sendable, Equatable {
 
     package struct Plan: Equatable {
         package var events: SiteEvents
-        /// Those that ought to run, and do so on no node: the site was fed until now, or their node is lost. Or on several: that node came back,
-        /// and has not heard of the other. Enabled on one node, an event becomes `SLAVESIDE_DISABLED` on all others.
+        /// The events that should run, and run on no node or on several, as after a switchover or a node's return.
+        /// Enabling an event on one node makes it `SLAVESIDE_DISABLED` on all others.
         package var toEnable: Set<String>
     }
 
-    /// - Parameters:
-    ///   - nodes: Those of the primary site that answer.
-    ///   - isComplete: Whether these are all.
-    ///   - known: What was last said; nil at the very first.
-    /// - Returns: nil while no node answers.
+    /// Decides which scheduled events to enable; nil while no node is reachable.
+    ///
+    /// - Parameter nodes: The reachable nodes of the primary site.
+    /// - Parameter isComplete: Whether all nodes are reachable.
+    /// - Parameter known: The previous state, if there is one.
     package static func plan(_ nodes: [Node], isComplete: Bool, known: SiteEvents?) -> Plan? {
         guard !nodes.isEmpty else { return nil }
         var enabled: Set<String> = []
@@ -44,7 +45,7 @@ package struct SiteEvents: Codable, Sendable, Equatable {
             }
         }
         let run = nodes.contains(where: \.runs)
-        // One may run on the node that is away.
+        // An event may be enabled on a node that is offline.
         guard isComplete || known?.disabled != nil else {
             return Plan(events: SiteEvents(run: run, disabled: nil), toEnable: [])
         }

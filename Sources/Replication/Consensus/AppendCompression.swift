@@ -4,13 +4,13 @@ import NIOCore
 import ReplicatedLog
 import WANLink
 
-/// What the links must know of appends to compress them well: their batches lie in the log in LZ4, which is taken off for
-/// the way and put on again at the other end, and with it what can be computed of the binlog events inside. The batches of a
-/// message that is large enough go as one group, in which the rows' values are sorted by table and column. A batch's
-/// checksum covers what it holds on either side, so it is checked over the whole way; entries, sizes before compression and
-/// terms stay as the leader made them.
+/// Converts append messages to a form that compresses better on a link, and back.
+///
+/// The sender removes each batch's LZ4 layer and the derivable fields of its binlog events. A large message becomes one
+/// group, with row values sorted by table and column. The receiver restores the leader's exact entries, which the batch
+/// checksum verifies end to end.
 package struct AppendCompression: BulkPayloadConverter {
-    /// How this node stores what comes.
+    /// The compression with which this node stores received batches.
     let codec: CompressionCodec
     private let recent = RowLayoutCache()
 
@@ -79,7 +79,7 @@ extension ColumnarEventEncoder: EntryBodySplitter {}
 extension ColumnarEventDecoder: EntryBodyJoiner {}
 
 extension [ByteBuffer] {
-    /// All of them in one.
+    /// Concatenates the buffers.
     fileprivate func joined() -> ByteBuffer {
         if count == 1 { return self[0] }
         var whole = ByteBuffer()

@@ -8,20 +8,20 @@ import Probes
 @NodeLoop
 package final class Capture: TransactionSource {
     package let intake: LogIntake
-    /// Hears what concerns the database's role: its ``DatabaseDriver``.
+    /// Reports a lost connection or a broken guarantee to the database's reconciler.
     package var onEvent: (@NodeLoop (DatabaseEvent) -> Void)?
     /// Makes durable what the server has written for DDL statements. It runs before such a statement is proposed, so at
     /// least this database has the files of every statement in the log, whenever the power fails. (I20)
     package var beforeDDL: (@NodeLoop () async throws -> Void)?
     /// The transactions that wait for ``beforeDDL``.
     private var deferred: (transactions: [CapturedTransaction], task: Task<Void, Never>)?
-    /// Changes with whatever transaction the server sends, and with each connection.
+    /// A counter that advances with each read from the server and each new connection.
     package private(set) var arrivals: UInt64 = 0
 
     package init(consensus: Consensus, batchEntriesMax: Int) {
         intake = LogIntake(consensus, holdsCommits: true, batchEntriesMax: batchEntriesMax)
         intake.onTransactions = { [weak self] in try self?.captured($0) }
-        // Leadership may have ended under us: what waits keeps waiting, and the database role fences the server.
+        // Leadership may have ended. Waiting commits stay unacknowledged, and the reconciler fences the server.
         intake.onEnd = { [weak self] in
             self?.dropDeferred()
             self?.onEvent?(.captureLost(reason: $0))
@@ -32,16 +32,16 @@ package final class Capture: TransactionSource {
     /// The last transaction captured; everything through it is in the log.
     package var capturedPosition: GTIDPosition { intake.gate.logged }
     package var isIdle: Bool { intake.gate.isIdle && deferred == nil }
-    /// Whether commits wait on purpose.
+    /// Whether flow control is holding commits back.
     package var isHeld: Bool { intake.gate.isHeld }
-    /// How often the server has said, on this connection, that it has nothing more to send.
+    /// The number of idle heartbeats received on the current dump connection.
     package var heartbeats: UInt64 { intake.source?.heartbeats ?? 0 }
     /// The transactions that wait for their quorum, as `0-1-5 to 0-1-9`; empty when there are none.
     package var awaitingGTIDs: String {
         guard let (first, last) = intake.gate.waitingGTIDs else { return "" }
         return first == last ? "\(first)" : "\(first) to \(last)"
     }
-    /// What is captured and waits for its quorum.
+    /// The number of captured transactions that wait for their quorum.
     package var waitingCount: Int { intake.gate.waitingCount }
     package var waitingBytes: Int { intake.gate.waitingBytes }
     package var onDefinition: (@NodeLoop (LoggedDDLStatement) -> Void)? {
@@ -61,13 +61,13 @@ package final class Capture: TransactionSource {
         arrivals += 1
     }
 
-    /// Ends the capture of a server that is a primary no more.
+    /// Stops capturing from a server that is no longer the primary.
     package func detach() {
         dropDeferred()
         intake.detach()
     }
 
-    /// Takes nothing more in, until it is attached again.
+    /// Closes the dump connection until the next ``attach(_:committed:logged:)``.
     package func disconnect() {
         dropDeferred()
         intake.disconnect()
@@ -94,7 +94,7 @@ package final class Capture: TransactionSource {
         do {
             if let failure { throw failure }
             try take(Array(transactions.prefix(count)))
-            // These may have written their files after the sync had begun.
+            // Transactions that arrived during the sync may need another one.
             if transactions.count > count, isAttached { try captured(Array(transactions.dropFirst(count))) }
         } catch { intake.end("a DDL statement can't be proposed: \(error)") }
     }
@@ -126,9 +126,8 @@ package final class Capture: TransactionSource {
         intake.applyBackpressure()
     }
 
-    /// More of the log is on this node's disk.
     package func logSynced() { if intake.gate.hasBacklog { intake.applyBackpressure() } }
 
-    /// Stops or goes on reading from the server; its commits wait meanwhile.
+    /// Pauses or resumes reading from the server. Its commits wait during a pause.
     package func hold(_ hold: CommitGate.PauseReasons, _ isOn: Bool) { intake.hold(hold, isOn) }
 }

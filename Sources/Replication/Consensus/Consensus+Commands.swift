@@ -43,14 +43,4 @@ extension Consensus {
         return .baseline(baseline, asOf: raft.term)
     }
 
-    /// Saves the commit index, and purges the segments that `retention` no longer keeps.
-    package func checkpoint(applied: LSN, retention: Retention, mayLeaveBehind: Bool) {
-        replica.markCommitted()
-        guard !replica.hasUnwrittenMetadata else { return }
-        let reported = cluster.others.compactMap { cluster.reports[$0.number]?.content.applied }
-        let everywhere = reported.count == cluster.others.count ? reported.reduce(applied, min) : nil
-        retention.run(applied: applied, everywhere: everywhere, mayLeaveBehind: mayLeaveBehind) {
-            self.handle(.trimmed(through: $0))
-        }
-    }
 }

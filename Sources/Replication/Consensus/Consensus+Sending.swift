@@ -6,15 +6,14 @@ import Platform
 import ReplicatedLog
 import WANLink
 
-/// Feeding the peers. The receiver's credit, not this node, decides how much is under way; what is not under way stays on
-/// the disk, however long the backlog.
+/// Sends log entries to peers. The receiver's credit limits what is in flight; the rest of a backlog stays on disk.
 extension Consensus {
     /// The most that one append message carries, unless a single batch is larger.
     nonisolated private static let messageBytesMax = 256 << 10
 
     func pumpAll() { for member in raft.membership.members { pump(member.number) } }
 
-    /// Sends a peer what it lacks, as far as its line takes it: from memory, or from disk when it is further behind.
+    /// Sends a peer its missing entries while the link has capacity, from the cache or from disk.
     package func pump(_ peer: NodeNumber) {
         while !isReading(for: peer), network.bulkCapacity(to: peer) > 0,
             let next = replica.nextAppend(to: peer, bytesMax: Self.messageBytesMax)
@@ -26,7 +25,7 @@ extension Consensus {
         }
     }
 
-    /// The peer's bulk line is a new one: what was under way on the one before is lost.
+    /// Restarts replication to a peer after a reconnect, because entries in flight may be lost.
     package func connected(_ peer: NodeNumber) {
         handle(.connectionReset(to: peer))
         pump(peer)
@@ -34,7 +33,7 @@ extension Consensus {
 
     private func isReading(for peer: NodeNumber) -> Bool { feeds[peer]?.isReading ?? false }
 
-    /// - Returns: whether it was handed to the link and counted by Raft; else there is no point in going on now.
+    /// Returns false if the link or Raft rejected the message; the caller then stops sending.
     private func send(_ request: AppendRequest, _ batches: [Batch], to peer: NodeNumber) -> Bool {
         let message = RaftMessageCodec.encodeAppend(request, batches: batches.map { sendable($0).bytes })
         guard network.sendBulk(message, to: peer), replica.sent(request, batches, to: peer) else { return false }
@@ -42,7 +41,7 @@ extension Consensus {
         return true
     }
 
-    /// With `link.compression = "lz4"` what lies in the log uncompressed is compressed for the way.
+    /// With `link.compression = "lz4"`, compresses a batch that is stored uncompressed.
     private func sendable(_ batch: Batch) -> Batch {
         guard compressesForLinks, batch.header.codec == .none else { return batch }
         do { return try batch.recoded(.lz4) } catch {
@@ -73,15 +72,15 @@ extension Consensus {
     }
 }
 
-/// What this node has sent to one peer.
+/// The progress and traffic of log replication to one peer.
 package struct PeerFeed {
-    /// A read from disk is under way.
+    /// Whether a read from disk is in flight.
     var isReading = false
-    /// The last entry sent since this node leads.
+    /// The last entry sent in this leader's term.
     private(set) var highest = LSN.zero
-    /// Stored bytes of batches.
+    /// The bytes of batches sent, as they are stored.
     private(set) var sentBytes: UInt64 = 0
-    /// Of these, what had been sent before.
+    /// The bytes of batches that were sent more than once.
     package private(set) var resentBytes: UInt64 = 0
 
     mutating func sent(_ batches: [Batch]) {
@@ -93,6 +92,6 @@ package struct PeerFeed {
         }
     }
 
-    /// What was sent before may have been replaced in the log.
+    /// Resets the high-water mark, because entries sent in an earlier term may have been overwritten.
     mutating func beginTerm() { highest = .zero }
 }

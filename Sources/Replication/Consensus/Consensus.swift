@@ -30,10 +30,10 @@ package final class Consensus: NodeComponent {
 
     let replica: ReplicatedLog
     let network: any PeerTransport
-    /// `link.compression = "lz4"`.
+    /// Whether `link.compression` is `"lz4"`.
     let compressesForLinks: Bool
     /// The peers whose release can read a ``StandbyMessage``.
-    private var knowStandby: Set<NodeNumber> = []
+    private var standbyCapablePeers: Set<NodeNumber> = []
     private var ticker: ScheduledTimer?
     private var commitPushArmed = false
     private let writesInline: Bool
@@ -49,7 +49,7 @@ package final class Consensus: NodeComponent {
         replica = environment.cluster.replica
         network = environment.peers.transport
         compressesForLinks = environment.configuration.link.compression == .lz4
-        relay = Relay(log: replica.entries, threads: environment.threads, logger: environment.logger)
+        relay = Relay(environment)
         self.writesInline = writesInline
         replica.onFailure = { [logger] error in
             logger.critical(
@@ -101,13 +101,13 @@ package final class Consensus: NodeComponent {
         cluster.publish(.committed(through: lsn))
     }
 
-    // MARK: In
+    // MARK: Input
 
-    func handle(_ event: RaftEvent) { carryOut(replica.handle(event, now: clock.now)) }
+    func handle(_ event: RaftEvent) { apply(replica.handle(event, now: clock.now)) }
 
     private func durable(_ notice: DurableNotice) {
         reportQueuedBytes()
-        carryOut(replica.durable(notice, now: clock.now))
+        apply(replica.durable(notice, now: clock.now))
         source?.logSynced()
     }
 
@@ -125,11 +125,11 @@ package final class Consensus: NodeComponent {
         do {
             let message = try RaftMessageCodec.decode(control).message
             if case .standby = message {
-                knowStandby.insert(peer)
-                // With a full disk, this node neither feeds its neighbours nor is fed.
+                standbyCapablePeers.insert(peer)
+                // A node with a full disk neither forwards entries within its site nor receives them.
                 if cluster.isDiskFull, raft.role != .leader { return }
             }
-            carryOut(try replica.receive(message, from: peer, now: clock.now))
+            apply(try replica.receive(message, from: peer, now: clock.now))
             if raft.role == .leader { pump(peer) }
         } catch {
             logger.warning(
@@ -145,7 +145,7 @@ package final class Consensus: NodeComponent {
             for var bytes in decoded.batches {
                 batches.append(try Batch(parsing: &bytes, bytesMax: ReplicatedLog.batchBytesMax))
             }
-            carryOut(try replica.receive(decoded.message, batches: batches, from: peer, now: clock.now))
+            apply(try replica.receive(decoded.message, batches: batches, from: peer, now: clock.now))
         } catch {
             logger.warning(
                 "cannot read log entries from a member; if it runs a newer release, upgrade this agent",
@@ -165,7 +165,7 @@ package final class Consensus: NodeComponent {
     private func received(report bytes: ByteBuffer, from peer: NodeNumber) {
         do {
             let report = try bytes.decodeJSON(PeerReport.self)
-            if report.siteTakeover == nil { knowStandby.remove(peer) } else { knowStandby.insert(peer) }
+            if report.siteTakeover == nil { standbyCapablePeers.remove(peer) } else { standbyCapablePeers.insert(peer) }
             peers.received(report, from: peer)
         } catch { logger.debug("cannot read a report", metadata: ["peer": "\(peer)", "error": "\(error)"]) }
     }
@@ -179,7 +179,7 @@ package final class Consensus: NodeComponent {
         if failsOver { handle(.processEnded(peer)) }
     }
 
-    /// What was received and is not on the disk yet counts against the senders' credit.
+    /// Charges received entries that are not on disk yet against the senders' credit.
     func reportQueuedBytes() {
         network.setBulk(heldBytes: log.queuedBytes, obstacle: cluster.isDiskFull ? "its disk is full" : nil)
     }
@@ -191,7 +191,7 @@ package final class Consensus: NodeComponent {
     /// - Returns: the LSN of the first entry.
     func propose(_ entries: [Entry]) throws -> LSN {
         let first = try replica.propose(entries)
-        // The way over the followers' disks is the longer one, so it begins first.
+        // Replication takes longer than the local write, so it starts first.
         pumpAll()
         writeEntries()
         return first
@@ -199,24 +199,24 @@ package final class Consensus: NodeComponent {
 
     /// Puts a membership change into the log; it is in force at once and final when its LSN is committed.
     package func propose(_ membership: Membership) throws -> LSN {
-        carryOut(try replica.propose(membership, now: clock.now))
+        apply(try replica.propose(membership, now: clock.now))
         return raft.membershipLSN
     }
 
     /// This node's log begins at `baseline`: its database is being replaced by a copy that holds everything before.
     package func install(_ baseline: Baseline, asOf term: Term) {
-        carryOut(replica.install(baseline, asOf: term, now: clock.now))
+        apply(replica.install(baseline, asOf: term, now: clock.now))
     }
 
-    // MARK: Out
+    // MARK: Output
 
-    private func carryOut(_ output: ReplicatedLog.Output) {
+    private func apply(_ output: ReplicatedLog.Output) {
         for outbound in output.messages {
-            if case .standby = outbound.message, !knowStandby.contains(outbound.to) { continue }
+            if case .standby = outbound.message, !standbyCapablePeers.contains(outbound.to) { continue }
             network.sendControl(PeerMessage.encode(raft: RaftMessageCodec.encode(outbound.message)), to: outbound.to)
         }
         for notice in output.notices { take(notice) }
-        // Clients wait for this; the followers do not.
+        // Acknowledge commits before sending to followers, because clients are waiting.
         if let lsn = output.committed { committed(through: lsn) }
         for peer in output.pump { pump(peer) }
         armCommitPush()
@@ -231,10 +231,10 @@ package final class Consensus: NodeComponent {
 
     private func writeMetadata() {
         guard let write = replica.nextMetadataWrite() else { return }
-        if writesInline { return NodeLoop.enqueue { self.carryOut(self.replica.written(write, write.run())) } }
+        if writesInline { return NodeLoop.enqueue { self.apply(self.replica.written(write, write.run())) } }
         metadataQueue.async {
             let result = write.run()
-            NodeLoop.enqueue { self.carryOut(self.replica.written(write, result)) }
+            NodeLoop.enqueue { self.apply(self.replica.written(write, result)) }
         }
     }
 

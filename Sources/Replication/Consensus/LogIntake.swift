@@ -12,22 +12,22 @@ package final class LogIntake {
     private let consensus: Consensus
     package var gate: CommitGate
     package private(set) var source: BinlogSource?
-    /// The present connection: what an earlier one still hears counts for nothing.
-    private var attachment: Attachment?
-    /// What a burst completed. The capture takes in what it wants of it, and proposes that.
+    /// The current dump connection. Events from earlier connections are ignored.
+    private var attachment: DumpConnectionDelegate?
+    /// Receives the transactions of one socket read. The capture selects and proposes them.
     package var onTransactions: (@NodeLoop ([CapturedTransaction]) throws -> Void)?
-    /// The connection is gone.
+    /// Called when the dump connection is lost.
     package var onEnd: (@NodeLoop (_ reason: String) -> Void)?
-    /// Hears of each definition that enters the log.
+    /// Called for each DDL statement that enters the log.
     var onDefinition: (@NodeLoop (LoggedDDLStatement) -> Void)?
 
-    /// For the next batch.
+    /// The entries of the next batch.
     private var gathered: [Entry] = []
     /// The batches that are not committed yet.
     private var proposals: Deque<(last: LSN, commits: Int, since: ClusterCore.Instant)> = []
-    /// LSNs of recent transactions, for those who wait for their own writes.
+    /// The LSNs of recent transactions, which the HTTP API returns to their writers.
     package private(set) var recent = RecentTransactions()
-    /// Since the agent started.
+    /// The number of transactions captured since the agent started.
     package private(set) var transactions: UInt64 = 0
     package private(set) var bytes: UInt64 = 0
     /// How long commits waited for their quorum.
@@ -40,7 +40,7 @@ package final class LogIntake {
 
     // MARK: Connections
 
-    /// The parameters are those of ``CommitGate/attach(at:logged:end:in:acknowledging:)``.
+    /// Opens the dump connection. ``CommitGate/attach(at:logged:end:in:acknowledging:)`` describes the parameters.
     package func attach(
         _ configuration: BinlogSource.Configuration, logged: GTIDPosition, acknowledging committed: SourcePosition?
     ) async throws {
@@ -49,10 +49,10 @@ package final class LogIntake {
         gate.attach(
             at: configuration.start, logged: logged, end: consensus.raft.last, in: consensus.raft.term,
             acknowledging: committed)
-        let attachment = Attachment(self)
+        let attachment = DumpConnectionDelegate(self)
         self.attachment = attachment
         let source = try await BinlogSource.connect(configuration, on: NodeLoop.eventLoop, delegate: attachment).get()
-        // It may have ended before this method resumed, or another one have taken its place.
+        // The connection may have closed or been replaced during the await.
         guard self.attachment === attachment, !source.isClosed else {
             source.close()
             throw ControlError.wrongState("the dump connection ended as soon as it was made")
@@ -62,7 +62,7 @@ package final class LogIntake {
         self.committed(through: consensus.raft.committed)
     }
 
-    /// Takes nothing more in, until it is attached again.
+    /// Closes the dump connection, and drops transactions that were not proposed yet.
     func disconnect() {
         attachment = nil
         source?.close()
@@ -72,18 +72,18 @@ package final class LogIntake {
         gate.disconnect()
     }
 
-    /// Ends the capture of a server that is a primary no more.
+    /// Stops capturing from a server that is no longer the primary.
     package func detach() {
         disconnect()
         gate.detach()
     }
 
-    fileprivate func take(_ transactions: [CapturedTransaction], from attachment: Attachment) {
+    fileprivate func take(_ transactions: [CapturedTransaction], from attachment: DumpConnectionDelegate) {
         guard self.attachment === attachment else { return }
         do { try onTransactions?(transactions) } catch { end("a transaction can't be proposed: \(error)") }
     }
 
-    fileprivate func closed(_ error: BinlogSourceError?, from attachment: Attachment) {
+    fileprivate func closed(_ error: BinlogSourceError?, from attachment: DumpConnectionDelegate) {
         guard self.attachment === attachment else { return }
         end(error.map { "\($0)" } ?? "the server closed the dump connection")
     }
@@ -95,7 +95,7 @@ package final class LogIntake {
 
     // MARK: Transactions
 
-    /// What it returns besides `gather` and `skip` is for the capture to do.
+    /// Adds a transaction to the next batch. The caller handles any result other than `gather` and `skip`.
     package func take(_ transaction: CapturedTransaction) throws -> CommitGate.CaptureAction {
         let summary = CommitGate.Transaction(
             gtid: transaction.gtid, part: transaction.part,
@@ -110,7 +110,7 @@ package final class LogIntake {
         return intake
     }
 
-    /// Puts what is gathered into the log, as one batch, and acknowledges what is committed by then: that may be so already.
+    /// Appends the gathered transactions to the log as one batch, and acknowledges any that are already committed.
     package func propose() throws {
         if !gathered.isEmpty { try append() }
         committed(through: consensus.raft.committed)
@@ -157,15 +157,14 @@ package final class LogIntake {
 
     package func applyBackpressure() { setReading(gate.applyBackpressure(queuedBytes: consensus.log.queuedBytes)) }
 
-    /// Stops or goes on reading from the server.
+    /// Pauses or resumes reading from the server.
     package func hold(_ hold: CommitGate.PauseReasons, _ isOn: Bool) { setReading(gate.hold(hold, isOn)) }
 
     private func setReading(_ on: Bool?) { if let on { source?.setReading(on) } }
 }
 
-/// One connection to a server, as its delegate: held by the intake while it is the present one. Its events may come before the
-/// connection is reported to be there.
-private final class Attachment: BinlogSourceDelegate {
+/// The delegate of one dump connection. Its events may arrive before `connect` has returned.
+private final class DumpConnectionDelegate: BinlogSourceDelegate {
     @NodeLoop private weak var intake: LogIntake?
 
     @NodeLoop init(_ intake: LogIntake) { self.intake = intake }
@@ -188,7 +187,7 @@ extension Entry {
             case .whole: nil
             case .first: .first
             case .middle: .middle
-            // The last two are never proposed.
+            // Abandoned transactions and incidents are never proposed.
             case .last, .abandoned, .incident: .last
             }
         self.init(
@@ -207,13 +206,14 @@ package struct RecentTransactions {
         transactions.append((gtid, lsn))
     }
 
-    /// Whoever asks has written it just now, so the search is short.
+    /// Searches from the newest transaction, because callers ask about a write that they have just made.
     package func lsn(of gtid: GTID) -> LSN? { transactions.last { $0.gtid == gtid }?.lsn }
 }
 
-/// The server id with which an agent reads a binary log.
+/// The `server_id` with which an agent reads a binary log.
 ///
-/// When two replicas have the same one, the server ends the connection of the first. So it lies where no other program's is likely to be.
+/// MariaDB disconnects a replica when another connects with the same id, so the range is one that other programs are
+/// unlikely to use.
 package enum CaptureServerID {
     private static let first: UInt32 = 3_905_000_000
 

@@ -1,16 +1,16 @@
 import ClusterCore
 import Logging
-import NIOCore
+import APIModel
 import Platform
 import ReplicatedLog
 
-/// Lets members in and out, as the leader: one change at a time, each through the log.
+/// Admits, promotes and removes members on the leader, with one membership change in flight at a time.
 @NodeLoop
 package final class MembershipAdministration: NodeComponent {
     package let environment: NodeEnvironment
     private unowned let consensus: Consensus
     package let removed: RemovedMembers
-    private var pending: [(lsn: LSN, done: EventLoopPromise<Void>)] = []
+    private var pending: [(lsn: LSN, done: CheckedContinuation<Void, any Error>)] = []
 
     init(_ consensus: Consensus) {
         self.consensus = consensus
@@ -51,8 +51,8 @@ package final class MembershipAdministration: NodeComponent {
         if let reason = Self.obstacle(to: texts, applicant.galera) { return .refused(reason: reason) }
         let logged = try consensus.log.state(through: cluster.committed).position
         let galera = applicant.galera.map {
-            // What a new site wrote before, such as its accounts, stays its own. A site that was the primary once may hold
-            // confirmed writes that were never shipped: they must be found as orphans.
+            // A new site's earlier writes, such as its accounts, stay local. A former primary may hold confirmed writes
+            // that were never shipped, which must be detected as orphans.
             let accepted = logged[$0.domain] == nil ? $0.baseline : nil
             return GaleraIdentity(stateID: $0.stateID, domain: $0.domain, baseline: "", accepted: accepted)
         }
@@ -86,7 +86,7 @@ package final class MembershipAdministration: NodeComponent {
         }
     }
 
-    /// Every member keeps what a node says of itself, and all of it together must fit one message.
+    /// Limits the length of a member's fields, because the whole membership must fit in one message.
     private static func obstacle(to texts: [String], _ galera: GaleraIdentity?) -> String? {
         let isTooLong =
             texts.contains { $0.utf8.count > 255 }
@@ -118,33 +118,35 @@ package final class MembershipAdministration: NodeComponent {
 
     /// Proposes a membership and returns when it is committed.
     package func change(to membership: Membership) async throws {
-        let done = NodeLoop.eventLoop.makePromise(of: Void.self)
-        do {
-            let lsn = try consensus.propose(membership)
-            pending.append((lsn, done))
-            committed(through: cluster.committed)
-        } catch { done.fail(error) }
-        try await done.futureResult.get()
+        let lsn = try consensus.propose(membership)
+        if lsn > cluster.committed { try await withCheckedThrowingContinuation { pending.append((lsn, $0)) } }
     }
 
-    package func committed(through lsn: LSN) {
-        while let first = pending.first, first.lsn <= lsn {
-            pending.removeFirst()
-            first.done.succeed(())
+    /// Like ``change(to:)``, but reports a failure as one that an administrator can retry.
+    package func apply(_ membership: Membership) async throws(AdministrationError) {
+        do { try await change(to: membership) } catch {
+            throw .unavailable(reason: (error as? ProposeError).map(Self.explain) ?? "\(error)", retryAfterSeconds: 1)
         }
     }
 
-    package func leadershipLost() {
-        for change in pending { change.done.fail(ProposeError.notLeader(hint: cluster.leader)) }
+    func committed(through lsn: LSN) {
+        while let first = pending.first, first.lsn <= lsn {
+            pending.removeFirst()
+            first.done.resume()
+        }
+    }
+
+    func leadershipLost() {
+        for change in pending { change.done.resume(throwing: ProposeError.notLeader(hint: cluster.leader)) }
         pending.removeAll()
     }
 
-    /// Makes a learner that has caught up what it came to be. Called now and then.
+    /// Promotes one learner that has caught up to its designated role. Called periodically.
     package func promoteLearners() {
         guard cluster.isLeader, cluster.noOpCommitted else { return }
         let membership = cluster.membership
         for member in membership.members {
-            // Where a site is primary, ``VoterMigration`` decides which databases vote.
+            // In a cluster with a primary site, ``VoterMigration`` decides which databases vote.
             guard let role = member.promoteTo, membership.primarySite == nil || role == .witness, hasCaughtUp(member)
             else { continue }
             var promoted = member
@@ -160,19 +162,19 @@ package final class MembershipAdministration: NodeComponent {
         }
     }
 
-    /// Whether it could confirm writes at once. At a distance, something is always on its way.
+    /// Whether a member is close enough to the leader to vote. On a slow link, some entries are always in flight.
     package func hasCaughtUp(_ member: Member) -> Bool {
         guard let progress = cluster.progress(of: member.number) else { return false }
         return progress.state == .replicate && progress.match > .zero && cluster.last - progress.match <= 1_000
     }
 
-    package static func explain(_ error: ProposeError) -> String {
+    private static func explain(_ error: ProposeError) -> String {
         switch error {
         case .notLeader: "this node does not lead; ask the leader"
         case .caretaker: "this node leads only until one with a database can take over; try again in a moment"
         case .transferInProgress(let target): "leadership is being handed to member \(target); try again in a moment"
         case .termNotEstablished: "the new leader is not yet confirmed by a majority; try again in a moment"
-        case .membershipChangePending: "another membership change is under way; try again in a moment"
+        case .membershipChangePending: "another membership change is in progress; try again in a moment"
         case .notOneStep: "only one voter can be changed at a time"
         case .noVoter: "a cluster needs at least one voter with a database"
         }
@@ -190,10 +192,8 @@ extension Membership {
             + "\(silent.joined(separator: ", ")). Start them first. To remove one that is lost: "
             + "wolfscale members remove \(first)"
     }
-}
 
-extension Membership {
-    /// Why a bridge's new member can't be let in, as far as its Galera cluster goes.
+    /// Why a bridge cannot admit a node: its Galera cluster or GTID domain is already in use. Nil if it can.
     func galeraObstacle(to applicant: PeerRequest.Applicant) -> String? {
         guard let galera = applicant.galera else { return nil }
         for member in members {

@@ -6,15 +6,13 @@ import NIOPosix
 import Platform
 import ReplicatedLog
 
-/// Where a transaction is applied: serves the committed log, and nothing else (I2), to the local server, as its primary.
+/// Acts as the binlog primary of the local database, and serves it committed entries only. (I2)
 @NodeLoop
-package final class Relay {
-    private let log: Log
-    private let threads: NIOThreadPool
-    private let logger: Logger
+package final class Relay: NodeComponent {
+    package let environment: NodeEnvironment
     private var feeds: [ObjectIdentifier: RelayFeed] = [:]
     package private(set) var committed: LSN = .zero
-    /// While rows are compared: nothing after this entry is sent. It must be the last of its batch.
+    /// The last entry to send while a verification pauses the applier. It must be the last of its batch.
     package var limit: LSN? { didSet { advance() } }
     /// The listener through which databases connect, which lives as long as the relay.
     package var server: BinlogServer?
@@ -22,18 +20,14 @@ package final class Relay {
     /// Each new session starts with a copy of this batcher. Only a Galera site sets one.
     package var batcher: ApplyBatcher?
     private var end: LSN { limit.map { min($0, committed) } ?? committed }
-    /// What the sessions that have ended were sent.
+    /// The GTID position sent on sessions that have ended.
     private var sentBefore = GTIDPosition()
     private var endedEntries: UInt64 = 0
     private var endedBytes: UInt64 = 0
 
-    package init(log: Log, threads: NIOThreadPool, logger: Logger) {
-        self.log = log
-        self.threads = threads
-        self.logger = logger
-    }
+    init(_ environment: NodeEnvironment) { self.environment = environment }
 
-    package func committed(through lsn: LSN) {
+    func committed(through lsn: LSN) {
         committed = lsn
         advance()
     }
@@ -51,7 +45,7 @@ package final class Relay {
     package func applierReached(_ position: GTIDPosition) { for feed in feeds.values { feed.applierReached(position) } }
 
     package var sessionCount: Int { feeds.count }
-    /// Since the agent started.
+    /// The number of entries sent since the agent started.
     package var sentEntries: UInt64 { feeds.values.reduce(endedEntries) { $0 + $1.sentEntries } }
     package var sentBytes: UInt64 { feeds.values.reduce(endedBytes) { $0 + $1.sentBytes } }
 
@@ -64,7 +58,7 @@ package final class Relay {
 
     private func open(_ session: BinlogReplicaSession, at position: GTIDPosition) {
         let feed = RelayFeed(
-            session: session, log: log, threads: threads, position: position, skipped: skipped, batcher: batcher
+            session: session, log: cluster.log, threads: threads, position: position, skipped: skipped, batcher: batcher, clock: clock
         ) { [weak self] error in
             self?.failed(session, error)
         }
@@ -88,15 +82,15 @@ package final class Relay {
 /// The tables whose row changes this server must not apply.
 @NodeLoop
 package final class SkippedTables {
-    /// MEMORY tables whose rows this server lost when it restarted. Changes of those rows would stop replication, again and again,
-    /// since no copy has them either. So they are left out until somebody truncates or defines the table.
+    /// MEMORY tables that a restart has emptied. Their row events would stop replication, and a rebuild would not help,
+    /// so they are skipped until the table is truncated or redefined.
     private var emptied: Set<TableName> = []
     package var remote = RemoteTables()
 
-    /// Returns false if it is known.
+    /// Starts skipping an emptied MEMORY table. Returns false if it was skipped already.
     package func insert(emptied table: TableName) -> Bool { emptied.insert(table).inserted }
 
-    /// - Returns: the transaction as the server can take it; nil when it can stay as it is.
+    /// Removes the events of skipped tables from a transaction; nil if it needs no change.
     func adapted(_ events: ByteBuffer) -> ByteBuffer? {
         if !emptied.isEmpty, case .tablesDefined(let defined)? = LoggedChange(events) { emptied.subtract(defined) }
         if remote.update(with: events) { return FollowerEventFilter.noOp(replacing: events) }
@@ -120,15 +114,15 @@ extension Relay: BinlogServerDelegate {
     }
 }
 
-/// What the log is applied to.
+/// A database that applies the replicated log.
 @NodeLoop
 package protocol LogApplier: NodeComponent {
-    /// It holds everything of the log through here.
+    /// The last log entry that the database has applied.
     var appliedLSN: LSN { get }
 }
 
 extension LogApplier {
-    /// - Returns: whether the local database holds everything of the log through `lsn` by then.
+    /// Returns whether the database has applied the log through `lsn` within `limit`.
     package func waitUntilApplied(_ lsn: LSN, within limit: Duration) async throws -> Bool {
         try await clock.wait(upTo: limit) { appliedLSN >= lsn }
     }

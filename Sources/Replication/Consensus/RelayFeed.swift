@@ -5,7 +5,7 @@ import NIOPosix
 import Platform
 import ReplicatedLog
 
-/// A replica's connection, as far as its feed needs it.
+/// The connection to which a ``RelayFeed`` writes binlog events.
 protocol RelaySession: AnyObject {
     var isWritable: Bool { get }
     func send(events: ByteBuffer)
@@ -14,27 +14,26 @@ protocol RelaySession: AnyObject {
 
 extension BinlogReplicaSession: RelaySession {}
 
-/// One replica session's way through the log: from memory while it is near the end, from disk while it is behind, never faster
-/// than the session takes it.
+/// Streams the log to one replica, from the cache or from disk, at the pace at which the replica reads.
 ///
-/// A transaction cut into fragments is served only when its last fragment is committed; a run of fragments that was given up is
-/// passed over.
+/// A fragmented transaction is sent only when its last fragment is committed. An abandoned one is skipped.
 @NodeLoop
 final class RelayFeed {
     private let session: any RelaySession
     private let log: Log
+    private let clock: any NodeClock
     private let threads: NIOThreadPool
     private let skipped: SkippedTables
     private let failed: @NodeLoop (any Error) -> Void
-    /// What the replica has already; those transactions are passed over.
+    /// The replica's starting position. Transactions up to it are skipped.
     private let skip: GTIDPosition
-    /// Nil sends each transaction alone.
+    /// Merges transactions for a Galera applier; nil sends each one separately.
     private var batcher: ApplyBatcher?
     /// The applier has earlier batches to work on, so the next one may grow meanwhile.
     private var isApplierBehind = false
     private var sentAtLastProbe = GTIDPosition()
-    private var batchDeadline: Scheduled<Void>?
-    private static let batchDelayMax = TimeAmount.milliseconds(200)
+    private var batchDeadline: ScheduledTimer?
+    private static let batchDelayMax = Duration.milliseconds(200)
     private var next: LSN?
     private var committed: LSN = .zero
     private var busy = false
@@ -55,11 +54,12 @@ final class RelayFeed {
 
     init(
         session: any RelaySession, log: Log, threads: NIOThreadPool, position: GTIDPosition,
-        skipped: SkippedTables = SkippedTables(), batcher: ApplyBatcher? = nil,
+        skipped: SkippedTables = SkippedTables(), batcher: ApplyBatcher? = nil, clock: any NodeClock = SystemClock(),
         failed: @escaping @NodeLoop (any Error) -> Void
     ) {
         self.session = session
         self.log = log
+        self.clock = clock
         self.threads = threads
         self.skip = position
         self.skipped = skipped
@@ -130,7 +130,7 @@ final class RelayFeed {
         }
     }
 
-    /// - Returns: whether anything was passed; false when the feed has to wait.
+    /// Sends committed batches. Returns false if none could be sent yet.
     private func serve(_ batches: [Batch]) -> Bool {
         var passed = false
         for batch in batches {
@@ -152,9 +152,7 @@ final class RelayFeed {
 
     private func flushBatchLater() {
         guard batchDeadline == nil else { return }
-        batchDeadline = NodeLoop.eventLoop.assumeIsolated().scheduleTask(in: Self.batchDelayMax) { [weak self] in
-            NodeLoop.assumeIsolated { self?.flushBatch() }
-        }
+        batchDeadline = clock.schedule(at: clock.now + Self.batchDelayMax) { [weak self] in self?.flushBatch() }
     }
 
     private func flushBatch() {
@@ -206,7 +204,7 @@ final class RelayFeed {
         sentBytes += UInt64(entry.body.readableBytes)
     }
 
-    /// Whether the run that begins with `batch` is known to end in its last fragment, or to have been given up.
+    /// Whether the fragmented transaction that starts with `batch` is known to be complete or abandoned.
     private func knowsFate(of batch: Batch) -> Bool {
         if run?.first != batch.first { run = FragmentRun(first: batch.first) }
         guard let run, !run.isDecided else { return true }
@@ -234,7 +232,7 @@ final class RelayFeed {
 /// The fragments of one large transaction in the log, found by their batch headers.
 struct FragmentRun {
     let first: LSN
-    /// Everything through here has been looked at.
+    /// The last entry whose header has been scanned.
     private(set) var scanned: LSN
     private(set) var isDecided = false
     private(set) var isWhole = false
@@ -244,7 +242,8 @@ struct FragmentRun {
         self.scanned = first
     }
 
-    /// Looks at what is committed and not yet seen, until the last fragment or something that can't stand inside a transaction.
+    /// Scans newly committed headers until the last fragment, or an entry that shows that the transaction was
+    /// abandoned.
     mutating func scan(_ log: Log, through committed: LSN) throws(WALError) {
         while !isDecided && scanned < committed {
             let headers = try log.headers(from: scanned.next, limit: 256)
@@ -261,5 +260,50 @@ struct FragmentRun {
                 }
             }
         }
+    }
+}
+
+
+/// Lets long work on the node's loop continue only after the loop has polled its sockets.
+///
+/// The loop polls only when no task is due, and on a busy host even a delayed task may be due at once. Work that continues
+/// through tasks can thus leave heartbeats unread for seconds. So it continues when a byte arrives through a socket pair.
+@NodeLoop
+enum LoopYield {
+    private static var waiting: [@NodeLoop () -> Void] = []
+    private static var signal: Descriptor?
+
+    static func afterNextPoll(_ body: @escaping @NodeLoop () -> Void) {
+        waiting.append(body)
+        guard waiting.count == 1 else { return }
+        do {
+            if signal == nil { try connect() }
+            try signal?.write([0])
+        } catch { resume() }
+    }
+
+    private static func connect() throws {
+        let (writer, reader) = try Descriptor.socketPair()
+        signal = writer
+        ClientBootstrap(group: NodeLoop.eventLoop)
+            .channelInitializer { $0.pipeline.addHandler(Receiver()) }
+            .withConnectedSocket(reader.number)
+            .whenFailure { _ in
+                NodeLoop.assumeIsolated { signal.take()?.close() }
+                resume()
+            }
+    }
+
+    /// Uses a task, so that the other sockets of this poll are read first.
+    private nonisolated static func resume() {
+        NodeLoop.eventLoop.execute {
+            NodeLoop.assumeIsolated { for body in exchange(&waiting, with: []) { body() } }
+        }
+    }
+
+    private final class Receiver: ChannelInboundHandler, Sendable {
+        typealias InboundIn = ByteBuffer
+
+        func channelRead(context: ChannelHandlerContext, data: NIOAny) { LoopYield.resume() }
     }
 }

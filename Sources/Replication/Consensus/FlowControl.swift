@@ -1,3 +1,4 @@
+import DequeModule
 import APIModel
 import ClusterCore
 import Config
@@ -8,7 +9,7 @@ import Probes
 import ReplicatedLog
 import WANLink
 
-/// Slows commits down, or stops them, while the disk is too full or appliers are too far behind. Says how far members are that catch up.
+/// Throttles commits while the disk is nearly full or appliers are far behind, and tracks members that are catching up.
 @NodeLoop
 package final class FlowControl {
     private let consensus: Consensus
@@ -43,20 +44,20 @@ package final class FlowControl {
 
     // MARK: The disk
 
-    /// Why this node takes nothing in; nil while it does.
+    /// Why this node accepts no data; nil while it does.
     package var obstacle: String? {
         guard disk.isReached else { return nil }
         return
             "the disk of \(directory) has \(availableBytes >> 20) MB free, and \(disk.reserveBytes >> 20) MB are kept as a "
-            + "reserve; free some space, and the agent continues by itself"
+            + "reserve; free some space, and the agent continues automatically"
     }
 
-    /// Since when there has been no room, or the last time that this node was to resign.
+    /// When the disk became full, or when this node last tried to resign because of that.
     private var fullSince: ClusterCore.Instant?
-    /// Somebody may free some space at once, and a change of the leader interrupts clients.
+    /// The grace period before a leader with a full disk resigns, since a failover interrupts clients.
     private static let resignAfter = Duration.seconds(10)
 
-    /// Whether a leader should let another member lead, since all commits wait for room here. Once in ten seconds.
+    /// Whether the leader should resign because its disk is full. Returns true at most once per grace period.
     package func mustResign(_ now: ClusterCore.Instant) -> Bool {
         guard disk.isReached else {
             fullSince = nil
@@ -113,7 +114,7 @@ package final class FlowControl {
         }
     }
 
-    /// Of the voters with a database that were heard of lately. Offline members do not throttle commits.
+    /// The apply lag of each voter that has reported recently. Offline members do not throttle commits.
     private func applierLags(_ reports: [NodeNumber: ReceivedReport], _ now: ClusterCore.Instant) -> [ApplyLagLimit.Lag]
     {
         let raft = consensus.raft
@@ -131,7 +132,7 @@ package final class FlowControl {
 
     // MARK: Peers
 
-    /// Of the members that are far behind, on the leader.
+    /// The progress of members that are far behind. Empty unless this node leads.
     package var catchUps: [NodeNumber: CatchUpProgress] {
         var result: [NodeNumber: CatchUpProgress] = [:]
         for (peer, estimator) in estimators {
@@ -166,7 +167,7 @@ package final class FlowControl {
             if wasCatchingUp { logger.notice("\(id) has caught up") }
             return
         }
-        // One that is down catches up when it is back.
+        // An offline member makes no progress to log.
         guard let contact = peer.lastContact, now.duration(since: contact) < Self.logInterval else { return }
         if let logged = loggedAt[peer.peer], now.duration(since: logged) < Self.logInterval, wasCatchingUp { return }
         loggedAt[peer.peer] = now
@@ -176,10 +177,126 @@ package final class FlowControl {
 }
 
 extension CatchUpProgress {
-    /// `12,345 entries (512 MB) to go at 11 MB/s, about 46 s`
+    /// The progress as text, such as `12345 entries (512 MB) to go at 11 MB/s, about 46 s`.
     package var description: String {
         let rate = bytesPerSecond >= 10 << 20 ? "\(bytesPerSecond >> 20) MB/s" : "\(bytesPerSecond >> 10) KB/s"
         let eta = etaSeconds.map { ", about \(roughTime(seconds: $0))" } ?? ""
         return "\(entriesLeft) entries (\(bytesLeft >> 20) MB) to go at \(rate)\(eta)"
+    }
+}
+
+/// Detects a nearly full disk early enough that no write fails, with hysteresis.
+struct DiskSpaceLimit: Sendable, Equatable {
+    /// Bytes that must stay free.
+    let reserveBytes: UInt64
+    private(set) var isReached = false
+
+    init(reserveBytes: UInt64) { self.reserveBytes = reserveBytes }
+
+    /// - Parameter segmentBytes: The space that the log preallocates at a time.
+    /// - Parameter windowBytes: The data that may still arrive after the limit is reached.
+    init(segmentBytes: Int, windowBytes: Int) {
+        self.init(reserveBytes: UInt64(segmentBytes) + UInt64(windowBytes) + Self.marginBytes)
+    }
+
+    /// Extra free space for the state store and other users of the disk.
+    static let marginBytes: UInt64 = 64 << 20
+
+    mutating func update(availableBytes: UInt64) {
+        isReached = availableBytes < (isReached ? reserveBytes + reserveBytes / 4 : reserveBytes)
+    }
+}
+
+/// Decides whether apply lag throttles commits, by `replication.max_apply_lag_mb` and
+/// `replication.max_apply_lag_seconds`. Zero disables a limit.
+struct ApplyLagLimit: Sendable, Equatable {
+    struct Lag: Sendable, Equatable {
+        var member: String
+        var bytes: UInt64
+        var seconds: Double
+    }
+
+    let bytesMax: UInt64
+    let secondsMax: Double
+    /// The member that commits wait for; nil while they wait for none.
+    private(set) var slowest: Lag?
+
+    init(maxMB: Int, maxSeconds: Int) {
+        bytesMax = UInt64(maxMB) << 20
+        secondsMax = Double(maxSeconds)
+    }
+
+    var isOff: Bool { bytesMax == 0 && secondsMax == 0 }
+
+    /// Throttling ends when all members are back within 90 % of the limits.
+    mutating func update(_ lags: [Lag]) {
+        let share = slowest == nil ? 1 : 0.9
+        slowest = lags.filter { exceeds($0, share: share) }.max { $0.bytes < $1.bytes }
+    }
+
+    private func exceeds(_ lag: Lag, share: Double) -> Bool {
+        (bytesMax > 0 && Double(lag.bytes) > share * Double(bytesMax))
+            || (secondsMax > 0 && lag.seconds > share * secondsMax)
+    }
+}
+
+
+/// Estimates a lagging member's catch-up rate and remaining time from periodic samples of its position.
+struct CatchUpEstimator: Sendable {
+    /// A catch-up starts when the backlog reaches `beginBytes`, and ends when it falls to `endBytes`.
+    static let beginBytes: UInt64 = 4 << 20
+    static let endBytes: UInt64 = 512 << 10
+    /// The number of samples over which rates are averaged.
+    static let samplesMax = 20
+
+    private struct Sample {
+        var at: ClusterCore.Instant
+        var left: UInt64
+        /// The bytes that the member has acknowledged since the first sample.
+        var confirmed: UInt64
+    }
+    private var samples: Deque<Sample> = []
+    private var match: LSN?
+    private var confirmed: UInt64 = 0
+    private(set) var bytesAtBegin: UInt64?
+
+    var isCatchingUp: Bool { bytesAtBegin != nil }
+
+    /// Adds a sample.
+    ///
+    /// - Parameter match: The last entry that the member has on disk.
+    /// - Parameter left: The bytes of the log after `match`.
+    /// - Parameter bytesAfter: Returns the bytes of the log after any LSN.
+    mutating func update(match: LSN, left: UInt64, now: ClusterCore.Instant, bytesAfter: (LSN) -> UInt64) {
+        if let before = self.match, match > before {
+            let then = bytesAfter(before)
+            confirmed += then > left ? then - left : 0
+        }
+        self.match = match
+        samples.append(Sample(at: now, left: left, confirmed: confirmed))
+        if samples.count > Self.samplesMax { samples.removeFirst() }
+        if bytesAtBegin == nil, left >= Self.beginBytes {
+            bytesAtBegin = left
+        } else if left <= Self.endBytes {
+            bytesAtBegin = nil
+        }
+        if let begin = bytesAtBegin { bytesAtBegin = max(begin, left) }
+    }
+
+    /// Nil while the member is not behind.
+    func state(entriesLeft: UInt64) -> CatchUpProgress? {
+        guard let bytesAtBegin, let first = samples.first, let last = samples.last else { return nil }
+        let seconds = last.at.duration(since: first.at) / .seconds(1)
+        guard seconds > 0 else {
+            return CatchUpProgress(
+                entriesLeft: entriesLeft, bytesLeft: last.left, bytesPerSecond: 0, etaSeconds: nil,
+                bytesAtBegin: bytesAtBegin)
+        }
+        let rate = Double(last.confirmed - first.confirmed) / seconds
+        // The estimate uses the rate at which the backlog shrinks, which accounts for new writes.
+        let nearer = (Double(first.left) - Double(last.left)) / seconds
+        return CatchUpProgress(
+            entriesLeft: entriesLeft, bytesLeft: last.left, bytesPerSecond: UInt64(max(0, rate)),
+            etaSeconds: nearer > 1 ? Double(last.left) / nearer : nil, bytesAtBegin: bytesAtBegin)
     }
 }
