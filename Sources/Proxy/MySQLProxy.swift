@@ -1,4 +1,5 @@
 import Channels
+import ClusterCore
 import Logging
 import MariaDBWire
 import NIOConcurrencyHelpers

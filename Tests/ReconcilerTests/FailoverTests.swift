@@ -37,7 +37,8 @@ import Testing
             try await cluster.settle().crash()
             try await cluster.settle().crash()
             let survivors = cluster.nodes.filter { !$0.isIsolated }
-            #expect(await !cluster.clock.run(for: .seconds(10)) { survivors.contains { $0.server.isWritable } })
+            await cluster.clock.run(for: .seconds(10))
+            #expect(survivors.map { $0.server.isWritable } == [false, false])
         }
     }
 
@@ -47,7 +48,8 @@ import Testing
         try await TestCluster.with(Membership(members)) { cluster in
             try await cluster.startServers().crash()
             let voter = try #require(cluster.nodes.first { !$0.isIsolated })
-            #expect(await cluster.clock.run(for: .seconds(15)) { voter.server.isWritable } == (third == .witness))
+            await cluster.clock.run(for: .seconds(15))
+            #expect(voter.server.isWritable == (third == .witness))
         }
     }
 
@@ -93,7 +95,11 @@ import Testing
             }
             old.crash()
             try await cluster.wait("a promotion reaches its last step") { slow != nil }
-            #expect(await !cluster.clock.run(for: .seconds(8)) { slow?.server.isWritable == true }, "\(slow!.server.actions) \(cluster.clock.now) \(slow!.cluster.role) \(slow === old)")
+            let server = try #require(slow).server
+            server.actions = []
+            let wasWritable = await cluster.clock.run(for: .seconds(8)) { slow?.server.isWritable == true }
+            #expect(!wasWritable)
+            #expect(server.actions == [.kill, .start])
         }
     }
 }

@@ -1,4 +1,5 @@
 import Channels
+import ClusterCore
 import MariaDBWire
 import NIOCore
 import TLS

@@ -1,3 +1,5 @@
+import ClusterCore
+
 /// Looks up the target of a KILL on the proxies of other members.
 public protocol SessionFinder: Sendable {
     /// - Parameter proxy: The number of the member that has the session; nil to ask all.

@@ -1,3 +1,4 @@
+import ClusterCore
 import MariaDBWire
 import NIOCore
 import Statements

@@ -1,3 +1,4 @@
+import ClusterCore
 import Dispatch
 import Foundation
 import Logging
@@ -21,7 +22,10 @@ package final class EventHistory {
     /// The limit of queued writes. While the disk is stalled, further writes are dropped.
     private static let pendingMax = 10_000
 
-    init(_ store: StateStore, clock: any NodeClock = SystemClock(), logger: Logger, position: @escaping @NodeLoop () -> LogPosition = { .zero }) {
+    init(
+        _ store: StateStore, clock: any NodeClock = SystemClock(), logger: Logger,
+        position: @escaping @NodeLoop () -> LogPosition = { .zero }
+    ) {
         self.clock = clock
         self.position = position
         self.store = store

@@ -1,5 +1,7 @@
 import ClusterCore
+import Config
 import Foundation
+import Jobs
 import Logging
 import NIOCore
 import NIOPosix
@@ -23,7 +25,8 @@ package final class LogPurger: NodeComponent {
         consensus.replica.markCommitted()
         guard !consensus.replica.hasUnwrittenMetadata else { return }
         let (log, wal) = (cluster.log, configuration.wal)
-        let policy = RetentionPolicy(keepSeconds: UInt64(wal.retentionHours) * 3_600, sizeMaxBytes: UInt64(wal.maxSizeMB) << 20)
+        let policy = RetentionPolicy(
+            keepSeconds: UInt64(wal.retentionHours) * 3_600, sizeMaxBytes: UInt64(wal.maxSizeMB) << 20)
         let reported = cluster.others.compactMap { cluster.reports[$0.number]?.content.applied }
         let through = policy.purgeable(
             log.segments.map { .init(last: $0.last, fileBytes: $0.fileBytes, sealed: $0.sealed) }, applied: applied,
