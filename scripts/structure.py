@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Fails if folders of a module use each other in a circle, or if a module imports one that it does not depend on.
-It also fails if source code creates or renames a file without DurableFile.
+"""Checks the rules of docs/ARCHITECTURE.md that the compiler cannot: no cycles between a module's folders, no undeclared
+imports, no file written without DurableFile, no type name used twice, no oversized type, and the limits in RESTRICTED.
 
 SwiftPM refuses circles between modules. Within one, a folder uses another if it names a type that is declared there.
   scripts/structure.py [--show]    --show also prints the folders from the bottom up
@@ -14,9 +14,19 @@ import subprocess
 import sys
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
-LAYERED = ["NodeRuntime", "Keeper", "Backups", "Agent", "CLI"]
+MODULES = sorted(path.name for path in (ROOT / "Sources").iterdir())
 PROSE = re.compile(r'""".*?"""|"(?:\\.|[^"\\\n])*"|//[^\n]*', re.S)
-DECLARATION = r"(?:@\w+ )*(?:package )?(?:final |indirect )?(?:class|struct|enum|protocol|actor|typealias) (\w+)"
+DECLARATION = r"(?:@\w+ )*(?:package |public )?(?:final |indirect )?(?:class|struct|enum|protocol|actor|typealias) (\w+)"
+PROPERTIES_MAX = 20
+# A pattern, the modules in which it must not occur, and what to do instead.
+RESTRICTED = [
+    (
+        r"ContinuousClock|\bDate\(\)|Date\.now|Task\.sleep|schedule(?:Repeated)?Task",
+        ["ClusterCore", "Jobs", "Replication", "Reconciler", "Verification", "Agent"],
+        "use the injected NodeClock",
+    ),
+    (r"\b(?:as[?!]|is) (?:GaleraBackend|MariaDBBackend|Witness)\b", MODULES, "extend DatabaseBackend"),
+]
 
 
 def uses_between_folders(module):
@@ -75,6 +85,41 @@ def unsynced_writes():
     ]
 
 
+def duplicate_names() -> list[str]:
+    homes = collections.defaultdict(list)
+    for path in sorted((ROOT / "Sources").rglob("*.swift")):
+        for name in re.findall("(?m)^" + DECLARATION, path.read_text()):
+            homes[name].append(str(path.relative_to(ROOT)))
+    return [f"{name} is declared in {' and '.join(paths)}; rename one" for name, paths in homes.items() if len(paths) > 1]
+
+
+def oversized_types() -> list[str]:
+    """Relies on the formatter's indentation. A doc comment that mentions "stored properties" states the exception."""
+    header = r"(?m)^((?: *(?:///.*|@\w+)\n)*)( *)(?:[@\w]+ )*(?:class|struct|actor) (\w+)[^{]*\{\n"
+    stored = r"(?:(?!static )[@\w]+(?:\(.*?\))? )*(?:let \w+|var \w+[^{=\n]*(?:=|$|\{\s*(?:did|will)Set))"
+    lines = []
+    for path in sorted((ROOT / "Sources").rglob("*.swift")):
+        code = path.read_text()
+        for found in re.finditer(header, code):
+            comment, indent, name = found.groups()
+            body = code[found.end() :].split(f"\n{indent}}}")[0]
+            count = len(re.findall(f"(?m)^{indent}    {stored}", body))
+            if count > PROPERTIES_MAX and not re.search(r"stored[\s/]+properties", comment):
+                lines.append(f"{name} in {path.relative_to(ROOT)} has {count} stored properties; split it, or say why")
+    return lines
+
+
+def restricted_uses() -> list[str]:
+    return [
+        f"{path.relative_to(ROOT)} uses {found}; {advice}"
+        for pattern, modules, advice in RESTRICTED
+        for module in modules
+        for path in sorted((ROOT / "Sources" / module).rglob("*.swift"))
+        for found in re.findall(pattern, PROSE.sub("", path.read_text()))
+    ]
+
+
 if __name__ == "__main__":
-    problems = [line for module in LAYERED for line in circles(module)] + stray_imports() + unsynced_writes()
+    problems = [line for module in MODULES for line in circles(module)] + stray_imports() + unsynced_writes()
+    problems += duplicate_names() + oversized_types() + restricted_uses()
     sys.exit("\n".join(problems) or None)

@@ -79,21 +79,6 @@ extension LabTests {
             }
         }
 
-        @Test func aLearnerAndOneVoterAreNoMajority() throws {
-            let line = Line.wan(roundTrip: .milliseconds(20), megabits: 100)
-            try Self.withSite(line, elections: LabCluster.distantElections) { site in
-                let leader = try site.cluster.leader()
-                let others = site.cluster.nodes.filter { $0 !== leader && $0 !== site.learner }
-                for node in others { node.endAgent(SIGKILL) }
-                try Lab.eventually("the last voter steps down, learner or not") {
-                    try leader.status().raft.state != "leader"
-                }
-                #expect(try site.learner.status().database.writable == false)
-                for node in others { try node.start(.again) }
-                try site.cluster.waitUntilComplete()
-            }
-        }
-
         @Test func aLearnerComesBackAfterCutsAtRandomMoments() throws {
             let seed = UInt64.random(in: 0 ... .max)
             print("seed \(seed)")

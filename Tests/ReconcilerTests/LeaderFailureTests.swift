@@ -7,7 +7,7 @@ import ReplicatedLog
 import Replication
 import Testing
 
-@NodeLoop @Suite struct FailoverTests {
+@NodeLoop @Suite struct LeaderFailureTests {
     @Test func anIsolatedLeaderIsFencedAndAnotherIsPromotedInOrder() async throws {
         try await TestCluster.with { cluster in
             let old = try await cluster.startServers()
@@ -50,6 +50,19 @@ import Testing
             let voter = try #require(cluster.nodes.first { !$0.isIsolated })
             await cluster.clock.run(for: .seconds(15))
             #expect(voter.server.isWritable == (third == .witness))
+        }
+    }
+
+    @Test func aLearnerAndOneVoterAreNoMajority() async throws {
+        try await TestCluster.with(Membership(TestCluster.voters(3).members + [TestCluster.member(4, .learner)])) {
+            cluster in
+            let leader = try await cluster.startServers()
+            let others = cluster.nodes.prefix(3).filter { $0 !== leader }
+            for node in others { node.isIsolated = true }
+            await cluster.clock.run(for: .seconds(5))
+            #expect(cluster.nodes.allSatisfy { !$0.cluster.isLeader && !$0.server.isWritable })
+            for node in others { node.isIsolated = false }
+            try await cluster.settle()
         }
     }
 
