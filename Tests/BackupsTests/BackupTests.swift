@@ -162,13 +162,13 @@ import Testing
         for _ in 0..<40 { bytes += try CopyCodec.encode(.data(piece)) }
         bytes += try CopyCodec.encode(.end(CopyEnd(wasPrimary: false)))
         let store = FlakyStore()
-        func receive(_ retry: StoreRetry) throws -> StoredCopy.Content {
-            try StoredCopy(store, folder: "copy/").receive(from: Stream(bytes), retry: retry) { _ in }
+        func receive(_ retry: StoreRetry) throws -> StoredCopy.Size {
+            try StoredCopy(store: store, folder: "copy/").receive(from: Stream(bytes), retry: retry) { _ in }
         }
-        let content = try receive(StoreRetry(until: .now + .seconds(60), firstPause: .milliseconds(1)))
+        let content = try receive(StoreRetry(for: .seconds(60), firstPause: .milliseconds(1)))
         #expect(content.parts > 1 && store.objects.withLock { $0.values.map(\.count).reduce(0, +) } == bytes.count)
-        #expect(throws: BackupError.self) { try receive(StoreRetry(until: .now)) }
-        let cancelled = StoreRetry(until: .now + .seconds(60))
+        #expect(throws: BackupError.self) { try receive(StoreRetry(for: .zero)) }
+        let cancelled = StoreRetry(for: .seconds(60))
         cancelled.cancel()
         #expect(throws: CancellationError.self) { try receive(cancelled) }
     }
@@ -212,12 +212,12 @@ import Testing
             let catalog = try BackupCatalog(folder)
             for id in ["20260101-000000", "20260102-000000"] {
                 try folder.put("copies/\(id)/000001", [1])
-                var content = StoredCopy.Content()
+                var content = StoredCopy.Size()
                 content.parts = 1
                 try catalog.finish(
                     BackupRecord(
                         id: id, position: LogPosition(lsn: LSN(1), term: Term(1)), state: GTIDState(), end: LSN(2),
-                        endState: GTIDState(), finishedAt: try time("2026-01-02T03:00:00Z"), content: content,
+                        endState: GTIDState(), finishedAt: try time("2026-01-02T03:00:00Z"), dataBytes: content.dataBytes, storedBytes: content.storedBytes, parts: content.parts,
                         version: "",
                         node: "db1"))
             }

@@ -43,7 +43,7 @@ import Testing
             id: BackupRecord.id(at: time(Double(position) * 10)),
             position: LogPosition(lsn: LSN(position), term: Term(1)),
             state: state(position), end: LSN(end), endState: state(end), finishedAt: time(Double(end) * 10 + 5),
-            endTime: time(Double(end) * 10), content: StoredCopy.Content(), version: "", node: "db1")
+            endTime: time(Double(end) * 10), dataBytes: 0, storedBytes: 0, parts: 0, version: "", node: "db1")
         try catalog.finish(record)
     }
 
@@ -68,7 +68,7 @@ import Testing
             }
             #expect(try RestorePoint.find(.latest, in: catalog).end == LSN(30))
             // Before the end of the first copy, and after the last write.
-            for seconds in [49.0, 301] { #expect(throws: RestorePoint.Missing.self) { try point(seconds) } }
+            for seconds in [49.0, 301] { #expect(throws: RestorePoint.NotRestorable.self) { try point(seconds) } }
             // While nobody writes, the member that makes the backups says so.
             try catalog.put(StoredLogEnd(era: 0, lsn: LSN(30), time: time(400)))
             #expect(try point(399) == (15, 30))
@@ -84,14 +84,14 @@ import Testing
             let intervals = try RestorableInterval.all(catalog.inventory(), in: catalog)
             #expect(intervals.map(\.since) == [time(30), time(220)])
             #expect(intervals.map(\.until) == [time(120), time(300)])
-            let error = #expect(throws: RestorePoint.Missing.self) {
+            let error = #expect(throws: RestorePoint.NotRestorable.self) {
                 try RestorePoint.find(.time(time(150)), in: catalog)
             }
             #expect(error?.isNewer == false)
             for near in [120.0, 220] {
                 #expect(error?.description.contains(Moment.show(time(near))) == true, "\(error as Any)")
             }
-            #expect(throws: RestorePoint.Missing.self) {
+            #expect(throws: RestorePoint.NotRestorable.self) {
                 try RestorePoint.find(.gtid(GTID(domain: 0, server: 1, sequence: 15)), in: catalog)
             }
             #expect(try RestorePoint.find(.time(time(90)), in: catalog).end == LSN(9))
@@ -103,7 +103,7 @@ import Testing
             try store(copy: 3, 3, in: catalog)
             try store(4...12, in: catalog)
             try catalog.put(StoredLogEnd(era: 0, lsn: LSN(20), time: time(200)))
-            let error = #expect(throws: RestorePoint.Missing.self) { try RestorePoint.find(.latest, in: catalog) }
+            let error = #expect(throws: RestorePoint.NotRestorable.self) { try RestorePoint.find(.latest, in: catalog) }
             #expect(error?.description.contains("--allow-incomplete") == true)
             #expect(try RestorePoint.find(.latestAvailable, in: catalog).end == LSN(12))
         }

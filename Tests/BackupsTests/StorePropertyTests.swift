@@ -105,7 +105,7 @@ private struct BackupHistory {
         seconds += 1
         let (id, start) = (BackupRecord.id(at: Date(timeIntervalSince1970: seconds + (chance(15) ? 3_600 : 0))), stored)
         try? catalog.prune(keep: keep, current: id)
-        var content = StoredCopy.Content()
+        var content = StoredCopy.Size()
         content.parts = Int.random(in: 1...3, using: &random)
         for part in 1...content.parts { try catalog.store.put(catalog.copy(id).name(part), Array("\(start)".utf8)) }
         try storeLog(in: catalog)
@@ -113,7 +113,7 @@ private struct BackupHistory {
         try catalog.finish(
             BackupRecord(
                 id: id, position: LogPosition(lsn: LSN(start), term: Term(1)), state: GTIDState(), end: LSN(stored),
-                endState: GTIDState(), finishedAt: end, endTime: end, content: content, version: "", node: "db1"))
+                endState: GTIDState(), finishedAt: end, endTime: end, dataBytes: content.dataBytes, storedBytes: content.storedBytes, parts: content.parts, version: "", node: "db1"))
         finishedCopies += 1
         try? catalog.prune(keep: keep, current: id)
     }

@@ -23,10 +23,10 @@ import Testing
         #expect(try new([orders], "orders_1405") == "shop.orders_1405")
         #expect(try new([orders], "old.orders_1405") == "old.orders_1405")
         #expect(try new([orders, items], "old") == "old.orders")
-        #expect(throws: RestoredTables.Failure.self) { try new([orders, items], "old.orders") }
-        #expect(throws: RestoredTables.Failure.self) { try new([orders], "a.b.c") }
-        #expect(throws: RestoredTables.Failure.self) { try new([orders], String(repeating: "x", count: 65)) }
-        #expect(throws: RestoredTables.Failure.self) { try RestoredTables(.schema("shop"), as: "") }
+        #expect(throws: CommandFailure.self) { try new([orders, items], "old.orders") }
+        #expect(throws: CommandFailure.self) { try new([orders], "a.b.c") }
+        #expect(throws: CommandFailure.self) { try new([orders], String(repeating: "x", count: 65)) }
+        #expect(throws: CommandFailure.self) { try RestoredTables(.schema("shop"), as: "") }
         #expect(try RestoredTables(.schema("shop"), as: "shop_1405").newName(of: orders).schema == "shop_1405")
         let long = TableName(schema: "shop", name: String(repeating: "x", count: 64))
         #expect(RestoredTables.unfinishedName(of: long).name.count == 64)
@@ -35,7 +35,7 @@ import Testing
     private func copy(_ id: String, _ position: UInt64, _ end: UInt64, era: UInt64 = 0) -> BackupRecord {
         BackupRecord(
             id: id, position: LogPosition(lsn: LSN(position), term: Term(era << 20 + 1)), state: GTIDState(),
-            end: LSN(end), endState: GTIDState(), finishedAt: Date(timeIntervalSince1970: 100), content: .init(),
+            end: LSN(end), endState: GTIDState(), finishedAt: Date(timeIntervalSince1970: 100), dataBytes: 0, storedBytes: 0, parts: 0,
             version: "", node: "")
     }
 
@@ -54,13 +54,13 @@ import Testing
     @Test func aBackupIsTriedWeekly() {
         let now = Date(timeIntervalSince1970: 10_000_000)
         func isDue(_ proven: Double?, _ copied: Double, days: Int = 7) -> Bool {
-            BackupTrialPlan.isDue(
-                everyDays: days, proven: proven.map { now.addingTimeInterval(-$0 * 86_400) },
+            TrialRestore.isDue(
+                everyDays: days, lastSuccess: proven.map { now.addingTimeInterval(-$0 * 86_400) },
                 copied: now.addingTimeInterval(-copied * 86_400), now: now)
         }
         #expect(isDue(nil, 0.5) && !isDue(nil, 0.01) && !isDue(nil, 1, days: 0))
         #expect(isDue(7.1, 0.01) && !isDue(6.9, 1))
-        #expect(BackupTrialPlan.hasRoom(dataBytes: 100, freeBytes: 200, totalBytes: 400))
-        #expect(!BackupTrialPlan.hasRoom(dataBytes: 100, freeBytes: 180, totalBytes: 400))
+        #expect(DiskSpace(availableBytes: 200, totalBytes: 400).fitsSecondDatabase(ofBytes: 100))
+        #expect(!DiskSpace(availableBytes: 180, totalBytes: 400).fitsSecondDatabase(ofBytes: 100))
     }
 }

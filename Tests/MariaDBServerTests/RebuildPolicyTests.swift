@@ -87,21 +87,21 @@ import Testing
 
     @Test func copiesThatDoNotHelpAreNotMadeForEver() {
         var copies = IneffectiveCopies()
-        copies.replaced()
-        #expect(copies.obstacle() == nil)
-        copies.replaced()
-        #expect(copies.obstacle()?.contains("database.server_options") == true)
+        copies.replaced(because: "", at: .zero)
+        #expect(copies.obstacle(for: "") == nil)
+        copies.replaced(because: "", at: .zero)
+        #expect(copies.obstacle(for: "")?.contains("database.server_options") == true)
         copies.follows()
         for _ in 1...3 {
-            #expect(copies.obstacle() == nil)
+            #expect(copies.obstacle(for: "") == nil)
             copies.couldNotPrepare("no key")
         }
-        #expect(copies.obstacle()?.contains("no key") == true)
+        #expect(copies.obstacle(for: "")?.contains("no key") == true)
     }
 
     @Test func aProblemThatComesBackAfterEachCopyIsLeftToAPerson() {
         var copies = IneffectiveCopies()
-        let start = ContinuousClock.now
+        let start = Instant.zero
         func reason(_ position: Int) -> String { "error 1032: no such row in shop.carts, end_log_pos \(position)" }
         for number in 0..<3 {
             #expect(copies.obstacle(for: reason(number)) == nil)
@@ -129,7 +129,7 @@ import Testing
 
     @Test func aNewMemberTakesWhatIsQuicker() {
         func isCopyQuicker(_ log: UInt64, _ data: UInt64) -> Bool {
-            CopyOrLog.isCopyQuicker(logBytes: log << 20, dataBytes: data << 20)
+            RebuildPolicy.isCopyQuicker(logBytes: log << 20, dataBytes: data << 20)
         }
         #expect(isCopyQuicker(7_000, 100) && isCopyQuicker(7_000, 10_000))
         #expect(!isCopyQuicker(7_000, 20_000) && !isCopyQuicker(300, 1))

@@ -1,3 +1,4 @@
+import ClusterCore
 import APIModel
 import Testing
 
@@ -5,8 +6,7 @@ import Testing
 
 @Suite struct RebuildProgressTests {
     @Test func theRateIsThatOfTheLastSeconds() {
-        let start = ContinuousClock.now
-        func after(_ seconds: Int) -> ContinuousClock.Instant { start.advanced(by: .seconds(seconds)) }
+        func after(_ seconds: Int) -> Instant { .zero + .seconds(seconds) }
         var progress = RebuildProgress(donor: "db1")
         progress.begin(2_000_000)
         for second in 0...30 { progress.copied(UInt64(second) * 40_000, at: after(second)) }

@@ -14,10 +14,10 @@ import WANLink
 /// Makes the data directory of a new cluster's first node from a backup: a copy of the data, and a log that continues to the target.
 /// The node's database applies that log when the agent starts.
 package struct Restore {
-    package let catalog: BackupCatalog
-    package let configuration: Configuration
-    package let logger: Logger
-    var progress: (String) -> Void = { _ in }
+    let catalog: BackupCatalog
+    let configuration: Configuration
+    let logger: Logger
+    let progress: (String) -> Void
 
     package init(
         catalog: BackupCatalog, configuration: Configuration, logger: Logger,
@@ -49,7 +49,7 @@ package struct Restore {
             try DurableFile.makeDirectory(log)
             try unpack(point.copy, paths)
             try makeLog(point, in: log)
-            if runsEvents { try noteEvents(at: point, in: directory) }
+            if runsEvents { try restoreDisabledEvents(at: point, in: directory) }
             try DurableFile.move(paths.copy, to: paths.data)
             try DurableFile.publish(log, as: directory.wal)
         } catch {
@@ -64,7 +64,7 @@ package struct Restore {
         withExtendedLifetime(directory) {}
     }
 
-    private func noteEvents(at point: RestorePoint, in directory: DataDirectory) throws {
+    private func restoreDisabledEvents(at point: RestorePoint, in directory: DataDirectory) throws {
         let advice =
             "After the start, list them with SHOW EVENTS, and switch on each that should run: ALTER EVENT … ENABLE"
         let disabled: [String]?
@@ -94,10 +94,10 @@ package struct Restore {
         receiver.needsAllData = false
         let source = catalog.copy(copy.id).source(parts: copy.parts)
         _ = try receiver.begin(from: source)
-        var said = ContinuousClock.now
+        var reportedAt = ContinuousClock.now
         try receiver.receive(from: source) { bytes in
-            guard ContinuousClock.now - said > .seconds(2) else { return }
-            said = .now
+            guard ContinuousClock.now - reportedAt > .seconds(2) else { return }
+            reportedAt = .now
             progress("\(bytes >> 20) of \(copy.dataBytes >> 20) MB")
         }
     }

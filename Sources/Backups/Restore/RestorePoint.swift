@@ -16,7 +16,7 @@ package struct RestorePoint {
     let pieces: [LogPiece]
 
     /// What the backups do not have.
-    struct Missing: Error, CustomStringConvertible {
+    struct NotRestorable: Error, CustomStringConvertible {
         /// It may be stored soon.
         var isNewer = false
         var description: String
@@ -37,7 +37,7 @@ package struct RestorePoint {
             // Throws if the inventory skipped it as unreadable.
             if inventory.storedEnd == nil { _ = try catalog.storedEnd() }
             guard let stored = inventory.newestEntry, stored > (copy.era, point.end) else { return point }
-            throw Missing(
+            throw NotRestorable(
                 description:
                     "a part of the stored log is missing: it reached entry \(stored.lsn), but can be restored only to entry "
                     + "\(point.end), of \(Moment.show(newest.until)). To restore without the later transactions, add "
@@ -57,20 +57,20 @@ package struct RestorePoint {
         }
     }
 
-    private static func missing(_ time: Date, _ intervals: [RestorableInterval]) -> Missing {
+    private static func missing(_ time: Date, _ intervals: [RestorableInterval]) -> NotRestorable {
         let before = intervals.last { $0.until < time }.map { Moment.show($0.until) }
         let after = intervals.first { $0.since > time }.map { Moment.show($0.since) }
         let near = [before, after].compactMap { $0 }.joined(separator: " and ")
-        return Missing(
+        return NotRestorable(
             isNewer: after == nil,
             description:
                 "the backups do not have \(Moment.show(time)). The nearest moments that can be restored are \(near)"
         )
     }
 
-    private static func missing(_ gtid: GTID, _ intervals: [RestorableInterval]) -> Missing {
+    private static func missing(_ gtid: GTID, _ intervals: [RestorableInterval]) -> NotRestorable {
         let texts = intervals.map { "\(Moment.show($0.since)) to \(Moment.show($0.until))" }
-        return Missing(
+        return NotRestorable(
             isNewer: true,
             description:
                 "the backups do not have the transaction \(gtid). They reach from \(texts.joined(separator: ", and from "))"

@@ -1,4 +1,5 @@
 import ClusterCore
+import Config
 import Foundation
 import Platform
 
@@ -64,5 +65,38 @@ package enum Moment {
         format.timeZone = zone
         format.dateFormat = "yyyy-MM-dd HH:mm:ss zzz"
         return "\(format.string(from: time)) (\(utc))"
+    }
+}
+
+/// Where old rows come from, and as of when.
+package struct RestoredBackup {
+    package let catalog: BackupCatalog
+    package let target: RestoreTarget
+
+    package init(catalog: BackupCatalog, target: RestoreTarget) {
+        self.catalog = catalog
+        self.target = target
+    }
+
+    private static let archivingTimeout = Duration.seconds(30)
+
+    /// The last writes may just be on their way into the backups.
+    package func point(_ configuration: Configuration, _ progress: (String) -> Void) async throws -> RestorePoint {
+        let interval = Duration.seconds(configuration.backup.logIntervalSeconds)
+        let deadline = ContinuousClock.now + interval + Self.archivingTimeout
+        var hasReported = false
+        while true {
+            do { return try RestorePoint.find(target, in: catalog) } catch let error as RestorePoint.NotRestorable {
+                guard error.isNewer, isRecent, ContinuousClock.now < deadline else { throw error }
+                if !hasReported { progress("waiting until the log is stored through that moment") }
+                hasReported = true
+                try await Task.sleep(for: .seconds(1))
+            }
+        }
+    }
+
+    private var isRecent: Bool {
+        if case .time(let time) = target { return Date().timeIntervalSince(time) < 600 }
+        return true
     }
 }

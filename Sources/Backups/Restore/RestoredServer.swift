@@ -1,7 +1,6 @@
 import ClusterCore
 import Config
 import Foundation
-import Glibc
 import Logging
 import MariaDBClient
 import MariaDBServer
@@ -9,11 +8,9 @@ import Platform
 
 /// The server of a node that was made from a backup.
 package struct RestoredServer {
-    package let paths: ServerPaths
+    let paths: ServerPaths
 
-    package init(paths: ServerPaths) {
-        self.paths = paths
-    }
+    package init(paths: ServerPaths) { self.paths = paths }
 
     package func login() throws -> SQLConfiguration {
         SQLConfiguration(
@@ -29,36 +26,31 @@ package struct RestoredServer {
     package func whenComplete(
         check: () throws -> Void = {}, _ progress: (String) -> Void = { _ in }
     ) async throws -> SQLSession {
-        var said = ContinuousClock.now
+        var reportedAt = ContinuousClock.now
         while true {
             try check()
-            do throws(SQLError) {
-                let session = try SQLSession(try loginOrFailure())
-                let row = try session.query("SELECT \(SQLSession.isReadOnly), @@gtid_slave_pos").rows.first ?? []
+            // The login fails while the server is starting.
+            if let session = try? SQLSession(login()),
+                let row = try? session.query("SELECT \(SQLSession.isReadOnly), @@gtid_slave_pos").rows.first
+            {
                 if row.first == "0" { return session }
                 session.close()
-                if let position = row.last ?? nil, !position.isEmpty, ContinuousClock.now - said > .seconds(5) {
-                    said = .now
+                if let position = row.last ?? nil, !position.isEmpty, ContinuousClock.now - reportedAt > .seconds(5) {
+                    reportedAt = .now
                     progress(position)
                 }
-            } catch {
-                // It is starting.
             }
             try await Task.sleep(for: .milliseconds(200))
         }
-    }
-
-    private func loginOrFailure() throws(SQLError) -> SQLConfiguration {
-        do { return try login() } catch { throw SQLError(kind: .client, message: "\(error)") }
     }
 }
 
 /// Makes a server in a folder of its own that has the data as they were at some moment.
 package struct ScratchRestore {
-    package let catalog: BackupCatalog
-    package let server: ScratchServer
-    package let serverOptions: [String]
-    package let logger: Logger
+    let catalog: BackupCatalog
+    let server: ScratchServer
+    let serverOptions: [String]
+    let logger: Logger
 
     package init(catalog: BackupCatalog, server: ScratchServer, serverOptions: [String], logger: Logger) {
         self.catalog = catalog
@@ -66,24 +58,25 @@ package struct ScratchRestore {
         self.serverOptions = serverOptions
         self.logger = logger
     }
+
     /// For applying the log; more means that it cannot be applied.
-    private static let patience = Duration.seconds(24 * 3_600)
+    private static let applyTimeout = Duration.seconds(24 * 3_600)
 
     /// - Returns: a session there.
-    package func run(to point: RestorePoint, _ say: @escaping (String) -> Void) async throws -> SQLSession {
+    package func run(to point: RestorePoint, _ progress: @escaping (String) -> Void) async throws -> SQLSession {
         let configuration = try Configuration.scratch(server.folder, serverOptions)
-        say("unpacking the copy \(point.copy.id)")
-        try Restore(catalog: catalog, configuration: configuration, logger: logger, progress: say).run(to: point)
+        progress("unpacking the copy \(point.copy.id)")
+        try Restore(catalog: catalog, configuration: configuration, logger: logger, progress: progress).run(to: point)
         try ConfigurationTemplate.render(configuration.scratchValues).write(
             toFile: server.folder + "/wolfscale.toml", atomically: true, encoding: .utf8)
         let agent = try server.start()
-        say("applying the log")
+        progress("applying the log")
         let restored = RestoredServer(paths: ServerPaths(dataDirectory: server.folder))
         let end = point.gtid.map { " of \($0)" } ?? ""
-        let deadline = ContinuousClock.now + Self.patience
+        let deadline = ContinuousClock.now + Self.applyTimeout
         return try await restored.whenComplete {
             guard ContinuousClock.now < deadline else {
-                throw CommandFailure("the restored server has not applied the log within \(Self.patience)")
+                throw CommandFailure("the restored server has not applied the log within \(Self.applyTimeout)")
             }
             if ChildProcess.wait(for: agent, within: .zero) != nil {
                 let log = FileManager.default.contents(atPath: server.folder + "/agent.log") ?? Data()
@@ -91,7 +84,7 @@ package struct ScratchRestore {
                     "the restored server did not start: \(String(decoding: log.suffix(2_000), as: UTF8.self))")
             }
         } _: {
-            say("applying the log: at \($0)\(end)")
+            progress("applying the log: at \($0)\(end)")
         }
     }
 }
@@ -108,9 +101,7 @@ extension Configuration {
             "database.server_options": .list(database.serverOptions),
         ]
     }
-}
 
-extension Configuration {
     /// A node that nobody else can reach.
     package static func scratch(_ directory: String?, _ serverOptions: [String]) throws -> Configuration {
         guard let directory else { throw CommandFailure("--inspect needs --data-dir DIRECTORY, an empty one") }

@@ -1,7 +1,5 @@
 import Config
-import Dispatch
 import Foundation
-import Glibc
 import MariaDBServer
 import Platform
 import Synchronization
@@ -13,29 +11,10 @@ package final class ScratchServer: Sendable {
     private let signals = Mutex<[any DispatchSourceSignal]>([])
     /// What else there is to tidy up after an interruption.
     private let cleanUp = Mutex<@Sendable () -> Void>({})
-    private let isInterrupted = Mutex(false)
-
-    init(folder: String) {
-        self.folder = folder
-        // The command may wait for a program or for the database, so it cannot clean up itself.
-        signals.withLock { signals in
-            signals = [SIGINT, SIGTERM, SIGHUP].map { number in
-                signal(number, SIG_IGN)
-                let source = DispatchSource.makeSignalSource(signal: number, queue: .global())
-                source.setEventHandler { [self] in
-                    isInterrupted.withLock { $0 = true }
-                    cleanUp.withLock { $0 }()
-                    removeAll()
-                    exit(128 + number)
-                }
-                source.resume()
-                return source
-            }
-        }
-    }
+    private let isInterrupted = Atomic(false)
 
     /// - Parameter folder: Of all scratch servers of one kind. Removes what killed commands have left there.
-    package convenience init(in folder: String) throws(CommandFailure) {
+    package init(in folder: String) throws(CommandFailure) {
         // The agent there may have another working directory.
         let folder = URL(fileURLWithPath: folder).standardizedFileURL.path
         if !FileManager.default.fileExists(atPath: folder) {
@@ -50,7 +29,22 @@ package final class ScratchServer: Sendable {
         }
         try DurableFile.makeDirectory(own)
         try DurableFile.write("", to: own + Self.marker)
-        self.init(folder: own)
+        self.folder = own
+        // The command may wait for a program or for the database, so it cannot clean up itself.
+        signals.withLock { signals in
+            signals = [SIGINT, SIGTERM, SIGHUP].map { number in
+                signal(number, SIG_IGN)
+                let source = DispatchSource.makeSignalSource(signal: number, queue: .global())
+                source.setEventHandler { [self] in
+                    isInterrupted.store(true, ordering: .releasing)
+                    cleanUp.withLock { $0 }()
+                    removeAll()
+                    exit(128 + number)
+                }
+                source.resume()
+                return source
+            }
+        }
     }
 
     /// Only folders with this file are ever removed as leftovers.
@@ -59,7 +53,7 @@ package final class ScratchServer: Sendable {
     package func whenInterrupted(_ body: @escaping @Sendable () -> Void) { cleanUp.withLock { $0 = body } }
 
     private static func removeLeftovers(in folder: String) {
-        for name in FileManager.default.subpathsOfFolder(folder) {
+        for name in (try? FileManager.default.contentsOfDirectory(atPath: folder)) ?? [] {
             guard let command = pid_t(name), command == getpid() || (kill(command, 0) != 0 && errno == ESRCH) else {
                 continue
             }
@@ -96,7 +90,7 @@ package final class ScratchServer: Sendable {
     package func remove() {
         removeAll()
         // The command notices the end of the agent, and comes here as well. Whoever tidies up ends it.
-        while isInterrupted.withLock({ $0 }) { sleep(1) }
+        while isInterrupted.load(ordering: .acquiring) { sleep(1) }
     }
 
     private func removeAll() {
@@ -122,12 +116,5 @@ package final class ScratchServer: Sendable {
         guard files.fileExists(atPath: folder), let failure else { return }
         let text = "cannot remove \(folder): \(failure.localizedDescription). Remove it by hand\n"
         FileHandle.standardError.write(Data(text.utf8))
-    }
-}
-
-extension FileManager {
-    /// The names in a folder; none if it cannot be read.
-    fileprivate func subpathsOfFolder(_ path: String) -> [String] {
-        do { return try contentsOfDirectory(atPath: path) } catch { return [] }
     }
 }

@@ -12,7 +12,7 @@ import Platform
 ///     log/ERA-FIRST-LAST  batches of the log
 ///     stored              ``StoredLogEnd``
 ///     events              ``DisabledEvents``
-///     proof               ``BackupProof``
+///     proof               ``TrialRestoreRecord``
 package struct BackupCatalog: Sendable {
     struct Owner: Codable, Sendable, Equatable {
         var id: String
@@ -27,8 +27,10 @@ package struct BackupCatalog: Sendable {
 
     static let ownerName = "cluster"
     static let endName = "stored"
+    static let eventsName = "events"
+    static let trialName = "proof"
     /// The objects that are overwritten instead of pruned.
-    static let metadataNames = [endName, eventsName, proofName]
+    static let metadataNames = [endName, eventsName, trialName]
 
     static func recordName(_ id: String) -> String { "copies/\(id)/record" }
 
@@ -74,7 +76,7 @@ package struct BackupCatalog: Sendable {
         for name in Self.metadataNames where try owner != nil && store.has(name) {
             if let bytes = try ifReadable({ try store.get(name) }) { try store.put(name, bytes) }
         }
-        try store.put(Self.ownerName, Array(JSONEncoder().encode(claimed)))
+        try save(claimed, as: Self.ownerName)
         owner = claimed
     }
 
@@ -87,16 +89,15 @@ package struct BackupCatalog: Sendable {
         return BackupRecord.id(at: time)
     }
 
-    func copy(_ id: String) -> StoredCopy { StoredCopy(store, folder: "copies/\(id)/") }
+    func copy(_ id: String) -> StoredCopy { StoredCopy(store: store, folder: "copies/\(id)/") }
 
-    func finish(_ record: BackupRecord, retry: StoreRetry = StoreRetry(until: .now)) throws {
+    func finish(_ record: BackupRecord, retry: StoreRetry = StoreRetry(for: .zero)) throws {
         // Somebody may have deleted what was not finished yet.
-        var parts = 0
-        try retry.run { parts = try store.list("copies/\(record.id)/").count }
+        let parts = try retry.run { try store.list("copies/\(record.id)/").count }
         guard parts == record.parts else {
             throw BackupError("the copy \(record.id) has \(parts) of \(record.parts) parts; it is made again")
         }
-        try store.put(Self.recordName(record.id), Array(JSONEncoder().encode(record)))
+        try save(record, as: Self.recordName(record.id))
     }
 
     // MARK: The log
@@ -104,11 +105,30 @@ package struct BackupCatalog: Sendable {
     func put(_ piece: LogPiece, _ bytes: [UInt8]) throws { try store.put(piece.name, bytes) }
     func get(_ piece: LogPiece) throws -> [UInt8] { try store.get(piece.name) }
 
-    func put(_ end: StoredLogEnd) throws { try store.put(Self.endName, Array(JSONEncoder().encode(end))) }
+    // MARK: Metadata
 
-    func storedEnd() throws -> StoredLogEnd? {
-        guard try store.has(Self.endName) else { return nil }
-        return try JSONDecoder().decode(StoredLogEnd.self, from: Data(try store.get(Self.endName)))
+    func put(_ end: StoredLogEnd) throws { try save(end, as: Self.endName) }
+    func storedEnd() throws -> StoredLogEnd? { try load(Self.endName) }
+
+    func put(_ trial: TrialRestoreRecord) throws { try save(trial, as: Self.trialName) }
+    func lastTrial() throws -> TrialRestoreRecord? { try load(Self.trialName) }
+
+    func disabledEvents() throws -> DisabledEvents { try load(Self.eventsName) ?? DisabledEvents() }
+
+    func record(_ change: DisabledEvents.Change) throws {
+        // A list of events that is damaged, or needs a former key, must not stop the backups.
+        var events = try ifReadable(disabledEvents) ?? DisabledEvents()
+        events.record(change)
+        // An unchanged list is written too, because the encryption key may have changed.
+        try save(events, as: Self.eventsName)
+    }
+
+    private func save(_ value: some Encodable, as name: String) throws {
+        try store.put(name, Array(JSONEncoder().encode(value)))
+    }
+
+    private func load<Value: Decodable>(_ name: String) throws -> Value? {
+        try store.has(name) ? JSONDecoder().decode(Value.self, from: Data(store.get(name))) : nil
     }
 
     /// Whether the destination is a versioned bucket in which pruning frees no space.

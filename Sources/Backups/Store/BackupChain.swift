@@ -1,19 +1,6 @@
 import ClusterCore
 import Foundation
 
-/// How far the log is stored. It reveals missing pieces at the end, and extends the restorable time while nobody writes.
-struct StoredLogEnd: Codable, Sendable, Equatable {
-    var era: UInt64
-    var lsn: LSN
-    var time: Date
-
-    init(era: UInt64, lsn: LSN, time: Date) {
-        self.era = era
-        self.lsn = lsn
-        self.time = time
-    }
-}
-
 /// Copies that the same log follows without a gap. Every moment from the end of the first copy to the end of the log can be restored.
 package struct BackupChain: Sendable, Equatable {
     /// The oldest first; never empty.
@@ -41,5 +28,46 @@ package struct BackupChain: Sendable, Equatable {
             }
         }
         return chains
+    }
+}
+
+/// A piece of the log in a store.
+struct LogPiece: Sendable, Equatable, Comparable {
+    var era: UInt64
+    var first: LSN
+    var last: LSN
+}
+
+extension LogPiece {
+    static let folder = "log/"
+
+    var name: String { Self.folder + String(format: "%llu-%020llu-%020llu", era, first.rawValue, last.rawValue) }
+
+    init?(name: String) {
+        let parts = name.dropFirst(Self.folder.count).split(separator: "-")
+        guard name.hasPrefix(Self.folder), parts.count == 3, let era = UInt64(parts[0]), let first = UInt64(parts[1]),
+            let last = UInt64(parts[2]), first <= last
+        else { return nil }
+        (self.era, self.first, self.last) = (era, LSN(first), LSN(last))
+    }
+
+    static func < (a: LogPiece, b: LogPiece) -> Bool { (a.era, a.first, a.last) < (b.era, b.first, b.last) }
+
+    /// How far the pieces reach from `start` on without a gap. Pieces may overlap, when two members wrote them.
+    static func end(of pieces: [LogPiece], from start: LSN) -> LSN {
+        var end = start
+        for piece in pieces.sorted() where piece.first <= end.next { end = max(end, piece.last) }
+        return end
+    }
+
+    /// Behind which entry to go on, so that the log has no gap from the oldest copy on. What is missing there may be purged; then the next
+    /// copy counts.
+    ///
+    /// - Parameters:
+    ///   - copies: Where the copies begin, ascending.
+    ///   - log: The first entry that can still be stored.
+    static func continuation(of pieces: [LogPiece], from copies: [LSN], log first: LSN) -> LSN? {
+        let ends = copies.map { end(of: pieces, from: $0) }
+        return ends.first { $0.next >= first } ?? ends.last
     }
 }

@@ -24,25 +24,6 @@ package struct BackupRecord: Codable, Sendable, Equatable {
     /// The member that made it.
     package var node: String
 
-    init(
-        id: String, position: LogPosition, state: GTIDState, end: LSN, endState: GTIDState, finishedAt: Date,
-        endTime: Date? = nil,
-        content: StoredCopy.Content, version: String, node: String
-    ) {
-        self.id = id
-        self.position = position
-        self.state = state
-        self.end = end
-        self.endState = endState
-        self.finishedAt = finishedAt
-        self.endTime = endTime
-        dataBytes = content.dataBytes
-        storedBytes = content.storedBytes
-        parts = content.parts
-        self.version = version
-        self.node = node
-    }
-
     /// A cluster that was recovered without its majority begins a new era, and its log differs from there on. Then the data is copied
     /// anew, and only the log of the same era follows a copy.
     var era: UInt64 { position.term.era }
@@ -68,53 +49,42 @@ package struct BackupRecord: Codable, Sendable, Equatable {
     }
 }
 
-/// A piece of the log in a store.
-struct LogPiece: Sendable, Equatable, Comparable {
+/// How far the log is stored. It reveals missing pieces at the end, and extends the restorable time while nobody writes.
+struct StoredLogEnd: Codable, Sendable, Equatable {
     var era: UInt64
-    var first: LSN
-    var last: LSN
+    var lsn: LSN
+    var time: Date
+}
 
-    init(era: UInt64, first: LSN, last: LSN) {
-        self.era = era
-        self.first = first
-        self.last = last
+/// The last time that a backup was restored for a trial, and was good. It lies beside the backups.
+struct TrialRestoreRecord: Codable, Sendable, Equatable {
+    /// When the trial began.
+    var at: Date
+    var copy: String
+    var node: String
+}
+
+/// Which events (`CREATE EVENT`) were switched off, and since when. A follower's copy cannot tell: it has all of them as
+/// `SLAVESIDE_DISABLED`.
+struct DisabledEvents: Codable, Equatable {
+    struct Change: Codable, Equatable {
+        var era: UInt64
+        /// The log was stored through here before the change was seen.
+        var after: LSN
+        /// As `schema.name`.
+        var names: [String]
     }
 
-    static let folder = "log/"
+    private static let changesMax = 1_000
+    /// Oldest first.
+    private var changes: [Change] = []
 
-    var name: String { Self.folder + "\(era)-" + Self.padded(first) + "-" + Self.padded(last) }
-
-    init?(name: String) {
-        let parts = name.dropFirst(Self.folder.count).split(separator: "-")
-        guard name.hasPrefix(Self.folder), parts.count == 3, let era = UInt64(parts[0]), let first = UInt64(parts[1]),
-            let last = UInt64(parts[2]),
-            first <= last
-        else { return nil }
-        (self.era, self.first, self.last) = (era, LSN(first), LSN(last))
+    mutating func record(_ change: Change) {
+        if changes.last?.names != change.names { changes = changes.suffix(Self.changesMax - 1) + [change] }
     }
 
-    private static func padded(_ lsn: LSN) -> String {
-        let text = "\(lsn.rawValue)"
-        return String(repeating: "0", count: max(0, 20 - text.count)) + text
-    }
-
-    static func < (a: LogPiece, b: LogPiece) -> Bool { (a.era, a.first, a.last) < (b.era, b.first, b.last) }
-
-    /// How far the pieces reach from `start` on without a gap. Pieces may overlap, when two members wrote them.
-    static func end(of pieces: [LogPiece], from start: LSN) -> LSN {
-        var end = start
-        for piece in pieces.sorted() where piece.first <= end.next { end = max(end, piece.last) }
-        return end
-    }
-
-    /// Behind which entry to go on, so that the log has no gap from the oldest copy on. What is missing there may be purged; then the next
-    /// copy counts.
-    ///
-    /// - Parameters:
-    ///   - copies: Where the copies begin, ascending.
-    ///   - log: The first entry that can still be stored.
-    static func continuation(of pieces: [LogPiece], from copies: [LSN], log first: LSN) -> LSN? {
-        let ends = copies.map { end(of: pieces, from: $0) }
-        return ends.first { $0.next >= first } ?? ends.last
+    /// - Returns: nil for a backup that is older than this record.
+    func names(at lsn: LSN, era: UInt64) -> [String]? {
+        changes.last { ($0.era, $0.after) <= (era, lsn) }?.names
     }
 }

@@ -1,4 +1,7 @@
 import Cryptography
+import Dispatch
+import Jobs
+import Synchronization
 
 /// Where backups are kept: named objects, each written as a whole. Calls wait for the disk or the network.
 protocol BackupStore: Sendable {
@@ -38,4 +41,36 @@ package struct BackupError: Error, CustomStringConvertible, Equatable {
 /// Nil if `read` finds an object that is damaged or needs a missing key. Other failures are thrown.
 func ifReadable<Value>(_ read: () throws -> Value?) throws -> Value? {
     do { return try read() } catch let error as BackupError where error.isUnreadable { return nil }
+}
+
+/// Retries blocking calls while the backup destination is unreachable, so that an outage does not waste hours of copying.
+final class StoreRetry: Sendable {
+    private let deadline: ContinuousClock.Instant
+    private let backoff: Backoff
+    private let failure = Mutex<String?>(nil)
+    private let cancellation = DispatchSemaphore(value: 0)
+
+    /// - Parameter limit: How long from now calls are retried; usually until the next backup is due.
+    init(for limit: Duration, firstPause: Duration = .seconds(1)) {
+        deadline = .now + limit
+        backoff = Backoff(from: firstPause, upTo: .seconds(60))
+    }
+
+    /// The error of the call that is being retried.
+    var problem: String? { failure.withLock { $0 } }
+    func cancel() { cancellation.signal() }
+
+    func run<Value>(_ body: () throws -> Value) throws -> Value {
+        defer { failure.withLock { $0 = nil } }
+        var failures = 0
+        while true {
+            do { return try body() } catch {
+                failures += 1
+                let pause = backoff.delay(afterFailures: failures)
+                guard .now + pause < deadline else { throw error }
+                failure.withLock { $0 = "\(error)" }
+                if cancellation.wait(timeout: .now() + pause / .seconds(1)) == .success { throw CancellationError() }
+            }
+        }
+    }
 }

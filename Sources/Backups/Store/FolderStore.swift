@@ -1,5 +1,4 @@
 import Foundation
-import Glibc
 import Platform
 
 /// Backups in a folder, usually on another machine's disk. While that is not mounted, nothing is written to the disk below.
@@ -36,7 +35,7 @@ struct FolderStore: BackupStore {
 
     func get(_ name: String) throws -> [UInt8] {
         do { return [UInt8](try Data(contentsOf: URL(fileURLWithPath: folder + "/" + name))) } catch {
-            throw BackupError("cannot read \(folder)/\(name): \(Self.reason(error))")
+            throw BackupError("cannot read \(folder)/\(name): \(error.localizedDescription)")
         }
     }
 
@@ -93,9 +92,7 @@ struct FolderStore: BackupStore {
 
     func delete(_ name: String) throws {
         let path = folder + "/" + name
-        guard unlink(path) == 0 || errno == ENOENT else {
-            throw BackupError("cannot delete \(path): \(String(cString: strerror(errno)))")
-        }
+        guard unlink(path) == 0 || errno == ENOENT else { throw failure("delete", name) }
         // Fails while something else is in it.
         rmdir(URL(fileURLWithPath: path).deletingLastPathComponent().path)
     }
@@ -113,9 +110,5 @@ struct FolderStore: BackupStore {
             else { continue }
             try delete(name)
         }
-    }
-
-    private static func reason(_ error: any Error) -> String {
-        (error as? Descriptor.Failure)?.description ?? error.localizedDescription
     }
 }

@@ -1,5 +1,6 @@
 import CCurl
 import Foundation
+import FoundationXML
 
 /// One request with libcurl. Blocks until its answer is there.
 struct HTTPCall {
@@ -16,14 +17,14 @@ struct HTTPCall {
         (self.method, self.url, self.body) = (method, url, body)
     }
 
-    struct Answer {
+    struct Response {
         /// 0 without an answer.
         var status = 0
         var body: [UInt8] = []
         /// Why there is none.
         var failure: String?
 
-        var isGood: Bool { (200..<300).contains(status) }
+        var isSuccess: Bool { (200..<300).contains(status) }
         /// The beginning of the body, enough for any error.
         var text: String { String(decoding: body.prefix(2_000), as: UTF8.self) }
         var xml: XMLTree? { XMLTree(body) }
@@ -43,10 +44,10 @@ struct HTTPCall {
         charactersIn: "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~")
 
     /// Collects what comes.
-    private final class Sink { var bytes: [UInt8] = [] }
+    private final class ResponseBuffer { var bytes: [UInt8] = [] }
 
-    func run() -> Answer {
-        guard let curl = curl_easy_init() else { return Answer(failure: "libcurl cannot be used") }
+    func run() -> Response {
+        guard let curl = curl_easy_init() else { return Response(failure: "libcurl cannot be used") }
         defer { curl_easy_cleanup(curl) }
         wolfscale_curl_text(curl, CURLOPT_URL, url)
         wolfscale_curl_text(curl, CURLOPT_CUSTOMREQUEST, method)
@@ -60,12 +61,12 @@ struct HTTPCall {
         for (name, value) in headers { list = curl_slist_append(list, "\(name): \(value)") }
         defer { curl_slist_free_all(list) }
         wolfscale_curl_pointer(curl, CURLOPT_HTTPHEADER, list)
-        let sink = Sink()
+        let sink = ResponseBuffer()
         wolfscale_curl_receive(
             curl,
-            { bytes, size, count, environment in
-                guard let bytes, let environment else { return 0 }
-                let sink = Unmanaged<Sink>.fromOpaque(environment).takeUnretainedValue()
+            { bytes, size, count, context in
+                guard let bytes, let context else { return 0 }
+                let sink = Unmanaged<ResponseBuffer>.fromOpaque(context).takeUnretainedValue()
                 sink.bytes += UnsafeRawBufferPointer(start: bytes, count: size * count)
                 return size * count
             }, Unmanaged.passUnretained(sink).toOpaque())
@@ -76,7 +77,55 @@ struct HTTPCall {
             }
             return curl_easy_perform(curl)
         }
-        guard code == CURLE_OK else { return Answer(failure: String(cString: curl_easy_strerror(code))) }
-        return Answer(status: wolfscale_curl_status(curl), body: sink.bytes)
+        guard code == CURLE_OK else { return Response(failure: String(cString: curl_easy_strerror(code))) }
+        return Response(status: wolfscale_curl_status(curl), body: sink.bytes)
+    }
+}
+
+/// An element of an XML response.
+struct XMLTree {
+    var name: String
+    var text = ""
+    var children: [XMLTree] = []
+
+    func all(_ name: String) -> [XMLTree] { children.filter { $0.name == name } }
+
+    /// The text of the first element at this path.
+    subscript(path: String...) -> String? { path.reduce(self as XMLTree?) { $0?.all($1).first }?.text }
+
+    /// The code and message of an AWS error response.
+    var errorText: String { ["Code", "Message"].compactMap { self[$0] ?? self["Error", $0] }.joined(separator: ": ") }
+}
+
+extension XMLTree {
+    /// The root element; nil if the document is malformed or cut off.
+    init?(_ bytes: [UInt8]) {
+        let (parser, builder) = (XMLParser(data: Data(bytes)), Builder())
+        parser.delegate = builder
+        guard !bytes.isEmpty, parser.parse(), parser.parserError == nil, let root = builder.root else { return nil }
+        self = root
+    }
+
+    private final class Builder: NSObject, XMLParserDelegate {
+        private(set) var root: XMLTree?
+        private var open: [XMLTree] = []
+        private static let depthMax = 32
+
+        func parser(
+            _ parser: XMLParser, didStartElement name: String, namespaceURI: String?, qualifiedName: String?,
+            attributes: [String: String]
+        ) {
+            open.append(XMLTree(name: name))
+            if open.count > Self.depthMax { parser.abortParsing() }
+        }
+
+        func parser(_ parser: XMLParser, foundCharacters characters: String) {
+            if !open.isEmpty { open[open.count - 1].text += characters }
+        }
+
+        func parser(_ parser: XMLParser, didEndElement name: String, namespaceURI: String?, qualifiedName: String?) {
+            guard let element = open.popLast() else { return }
+            if open.isEmpty { root = element } else { open[open.count - 1].children.append(element) }
+        }
     }
 }

@@ -9,9 +9,9 @@ struct S3Client: Sendable {
     let prefix: String
     private let bucket: String
     private let region: String
-    private let keys: BucketKeys
+    private let keys: S3CredentialProvider
     /// Replaced in tests.
-    var transport: @Sendable (HTTPCall) -> HTTPCall.Answer = { $0.run() }
+    var transport: @Sendable (HTTPCall) -> HTTPCall.Response = { $0.run() }
 
     /// A transfer may belong to a backup that has taken hours, so it is retried for long. Other requests come first in every
     /// command, and report a wrong address quickly.
@@ -19,7 +19,7 @@ struct S3Client: Sendable {
 
     /// - Parameters:
     ///   - address: `s3://bucket/prefix`; `?endpoint=https://minio:9000&region=eu-central-1` for others than Amazon.
-    ///   - environment: see ``BucketKeys``.
+    ///   - environment: see ``S3CredentialProvider``.
     init(_ address: String, environment: [String: String]) throws(BackupError) {
         guard let parts = URLComponents(string: address), parts.scheme == "s3", let bucket = parts.host, !bucket.isEmpty
         else { throw BackupError("\(address) is not the address of a bucket; write s3://BUCKET/PREFIX") }
@@ -28,7 +28,7 @@ struct S3Client: Sendable {
             throw BackupError("\(address): unknown option \(unknown); there are endpoint and region")
         }
         region = options["region"] ?? environment["AWS_REGION"] ?? "us-east-1"
-        keys = try BucketKeys(environment, region: region)
+        keys = try S3CredentialProvider(environment, region: region)
         let text = options["endpoint"] ?? environment["AWS_ENDPOINT_URL"] ?? "https://s3.\(region).amazonaws.com"
         guard let endpoint = URL(string: text), endpoint.host != nil, ["http", "https"].contains(endpoint.scheme) else {
             throw BackupError("\(text) is not an endpoint; write https://HOST:PORT")
@@ -44,7 +44,7 @@ struct S3Client: Sendable {
     func request(
         _ method: String, object: String? = nil, query: [String: String] = [:], body: [UInt8]? = nil,
         range: String? = nil, accepting: Set<Int> = [], retryingFor timeout: Duration = .seconds(4)
-    ) throws(BackupError) -> HTTPCall.Answer {
+    ) throws(BackupError) -> HTTPCall.Response {
         let deadline = ContinuousClock.now + timeout
         var pause = 0.5
         while true {
@@ -53,10 +53,10 @@ struct S3Client: Sendable {
             let answer = transport(call)
             let isObject = method == "GET" && object != nil
             // A bucket may fail after it has sent its status.
-            if answer.isGood, isObject || !answer.text.contains("<Error>") { return answer }
+            if answer.isSuccess, isObject || !answer.text.contains("<Error>") { return answer }
             if accepting.contains(answer.status) { return answer }
             let isTransient =
-                answer.isGood || answer.status >= 500 || [0, 307, 408, 429].contains(answer.status)
+                answer.isSuccess || answer.status >= 500 || [0, 307, 408, 429].contains(answer.status)
                 || answer.xml?["Code"] == "RequestTimeout"
             guard isTransient, ContinuousClock.now < deadline else {
                 throw BackupError("\(method) \(object ?? bucket): \(problem(answer))")
@@ -68,7 +68,7 @@ struct S3Client: Sendable {
 
     /// AWS Signature Version 4. libcurl could do this, but 8.14 signs the `+` of continuation tokens wrongly.
     private func signed(
-        _ method: String, _ object: String?, _ parameters: [String: String], _ body: [UInt8]?, key: BucketKey,
+        _ method: String, _ object: String?, _ parameters: [String: String], _ body: [UInt8]?, key: S3Credentials,
         at date: Date
     ) -> HTTPCall {
         let segments = "\(endpoint.path)/\(bucket)/\(object.map { prefix + $0 } ?? "")".split(separator: "/")
@@ -101,7 +101,7 @@ struct S3Client: Sendable {
         return call
     }
 
-    private func problem(_ answer: HTTPCall.Answer) -> String {
+    private func problem(_ answer: HTTPCall.Response) -> String {
         if let failure = answer.failure { return "\(endpoint) does not answer: \(failure)" }
         let wanted = answer.xml?["Region"]
         let isElsewhere = [301, 307].contains(answer.status) || wanted.map { $0 != region } == true

@@ -23,7 +23,7 @@ struct S3Store: BackupStore {
     /// Asks for the object itself, so that the result does not depend on a listing.
     func has(_ name: String) throws -> Bool {
         let answer = try client.request("GET", object: name, accepting: [403, 404])
-        if answer.isGood { return true }
+        if answer.isSuccess { return true }
         // A caller that may list only a prefix can get 403 for a missing object.
         return try answer.xml?["Code"] != "NoSuchKey" && list(name).contains(name)
     }

@@ -1,41 +1,31 @@
 import DataTransfer
+import Foundation
 import MariaDBServer
 
 /// The stream of one copy in a store, as a donor sent it (``CopyMessage``).
 struct StoredCopy {
-    struct Content: Sendable, Equatable {
+    struct Size: Sendable, Equatable {
         var dataBytes: UInt64 = 0
         var storedBytes: UInt64 = 0
         var parts = 0
-
-        init() {}
     }
 
-    private let store: any BackupStore
-    private let folder: String
+    let store: any BackupStore
+    let folder: String
     private static let partBytes = 16 << 20
 
-    init(_ store: any BackupStore, folder: String) {
-        self.store = store
-        self.folder = folder
-    }
-
-    func name(_ part: Int) -> String {
-        folder + String(repeating: "0", count: max(0, 6 - "\(part)".count)) + "\(part)"
-    }
+    func name(_ part: Int) -> String { folder + String(format: "%06ld", part) }
 
     /// Stores what a donor sends. Waits for minutes or hours.
-    func receive(
-        from source: any ByteSource, retry: StoreRetry, progress: (Content) -> Void
-    ) throws -> Content {
-        var content = Content()
+    func receive(from source: any ByteSource, retry: StoreRetry, progress: (Size) -> Void) throws -> Size {
+        var size = Size()
         var part: [UInt8] = []
         func flush() throws {
-            content.parts += 1
-            content.storedBytes += UInt64(part.count)
-            try retry.run { try store.put(name(content.parts), part) }
+            size.parts += 1
+            size.storedBytes += UInt64(part.count)
+            try retry.run { try store.put(name(size.parts), part) }
             part.removeAll(keepingCapacity: true)
-            progress(content)
+            progress(size)
         }
         while true {
             let header = try source.read(exactly: CopyCodec.headerBytes)
@@ -48,10 +38,10 @@ struct StoredCopy {
                 continue
             }
             switch try CopyCodec.decode(header, payload) {
-            case .begin(let beginning): content.dataBytes = beginning.dataBytes
+            case .begin(let beginning): size.dataBytes = beginning.dataBytes
             case .end:
                 try flush()
-                return content
+                return size
             case .failed(let reason): throw BackupError("the database could not be copied: \(reason)")
             case .request, .data: throw BackupError("the donor sent a message where none may come")
             }
@@ -59,9 +49,9 @@ struct StoredCopy {
     }
 
     /// Reads it back, for ``CopyReceiver``.
-    func source(parts: Int) -> any ByteSource { Parts(names: (1...max(1, parts)).map(name), store: store) }
+    func source(parts: Int) -> any ByteSource { PartReader(names: (1...max(1, parts)).map(name), store: store) }
 
-    private final class Parts: ByteSource {
+    private final class PartReader: ByteSource {
         private var names: ArraySlice<String>
         private let store: any BackupStore
         private var bytes: ArraySlice<UInt8> = []

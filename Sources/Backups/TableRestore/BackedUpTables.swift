@@ -5,15 +5,15 @@ import MariaDBClient
 /// What a restored server has of the tables that are wanted, and how they are made elsewhere. The server is thrown away afterwards, so
 /// definitions are adapted there: MariaDB itself then writes them down.
 struct BackedUpTables {
-    enum Kind: Equatable {
+    enum TableType: Equatable {
         case table, versioned, sequence, view
 
         var hasRows: Bool { self == .table || self == .versioned }
     }
 
-    struct Item: Equatable {
+    struct Table: Equatable {
         var name: TableName
-        var kind: Kind
+        var kind: TableType
         var bytes: UInt64
     }
 
@@ -22,7 +22,7 @@ struct BackedUpTables {
 
     private static let scratch = "wolfscale_restore"
 
-    func find() throws -> [Item] {
+    func find() throws -> [Table] {
         switch request.selection {
         case .schema(let schema):
             let items = try items(in: schema)
@@ -50,7 +50,7 @@ struct BackedUpTables {
         }
     }
 
-    private func items(in schema: String) throws(SQLError) -> [Item] {
+    private func items(in schema: String) throws(SQLError) -> [Table] {
         try session.execute(
             """
             SELECT TABLE_NAME, TABLE_TYPE, COALESCE(DATA_LENGTH + INDEX_LENGTH, 0) FROM information_schema.TABLES \
@@ -58,14 +58,14 @@ struct BackedUpTables {
             """, [.string(schema)]
         ).rows.compactMap { row in
             guard let name = row[0] else { return nil }
-            let kind: Kind =
+            let kind: TableType =
                 switch row[1] {
                 case "VIEW": .view
                 case "SEQUENCE": .sequence
                 case "SYSTEM VERSIONED": .versioned
                 default: .table
                 }
-            return Item(
+            return Table(
                 name: TableName(schema: schema, name: name), kind: kind, bytes: row[2].flatMap { UInt64($0) } ?? 0)
         }
     }
@@ -77,7 +77,7 @@ struct BackedUpTables {
         return Self.renamed((shown.count > 1 ? shown[1] : nil) ?? "", "DATABASE", schema, SQLSession.quoted(name))
     }
 
-    func definition(of item: Item, as name: TableName) throws(SQLError) -> String {
+    func definition(of item: Table, as name: TableName) throws(SQLError) -> String {
         var source = item.name
         if request.areCopies, item.kind != .sequence {
             if case .tables = request.selection {
@@ -119,7 +119,7 @@ struct BackedUpTables {
         for key in keys { try session.query("ALTER TABLE \(table.quoted) DROP FOREIGN KEY \(SQLSession.quoted(key))") }
     }
 
-    func nextValue(of sequence: Item) throws(SQLError) -> String {
+    func nextValue(of sequence: Table) throws(SQLError) -> String {
         try session.query("SELECT next_not_cached_value FROM \(sequence.name.quoted)").scalar ?? "1"
     }
 
@@ -128,9 +128,9 @@ struct BackedUpTables {
     /// Beside the live data, only views: triggers and events of a copy would change live tables.
     ///
     /// - Parameter note: Is told what is left out.
-    func programs(_ note: @escaping (String) -> Void) throws(SQLError) -> [DatabaseObject] {
+    func programs(_ skipped: @escaping (String, String) -> Void) throws(SQLError) -> [DatabaseObject] {
         func reader(of schema: String) -> ObjectReader {
-            ObjectReader(source: session, includes: { $0 == schema }) { note("not restored: \($0): \($1.message)") }
+            ObjectReader(source: session, includes: { $0 == schema }) { skipped($0, $1.message) }
         }
         switch request.selection {
         case .tables(let names):
@@ -140,13 +140,11 @@ struct BackedUpTables {
             return triggers
         case .schema(let schema):
             let programs = try reader(of: schema).programs()
-            guard request.areCopies else { return try programs + reader(of: schema).events() }
-            let new = request.newName(of: TableName(schema: schema, name: "")).schema
+            guard let new = request.newSchema else { return try programs + reader(of: schema).events() }
             var views: [DatabaseObject] = []
             for var view in programs where view.name.hasPrefix("view ") {
                 if view.statement.contains(SQLSession.quoted(schema) + ".") {
-                    note(
-                        "not restored: \(view.name): it also names another schema, so it would read the present tables")
+                    skipped(view.name, "it also names another schema, so it would read the present tables")
                     continue
                 }
                 view.settings[0] = "USE \(SQLSession.quoted(new))"

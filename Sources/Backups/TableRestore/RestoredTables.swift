@@ -1,4 +1,6 @@
 import ClusterCore
+import MariaDBClient
+import Platform
 
 /// What to bring back from a backup, and under which names.
 package struct RestoredTables: Sendable, Equatable {
@@ -7,37 +9,29 @@ package struct RestoredTables: Sendable, Equatable {
         case schema(String)
     }
 
-    package struct Failure: Error, Equatable, CustomStringConvertible {
-        package var description: String
-        init(_ description: String) { self.description = description }
-    }
-
     let selection: Selection
     /// Nil: under their own names, because they were dropped.
-    private let newSchema: String?
-    private let newTable: String?
+    private(set) var newSchema: String?
+    private var newTable: String?
 
     private static let nameLengthMax = 64
 
     /// - Parameter name: `orders_1405` or `shop.orders_1405` for a single table, else a schema.
-    package init(_ selection: Selection, as name: String?) throws(Failure) {
+    package init(_ selection: Selection, as name: String?) throws(CommandFailure) {
         self.selection = selection
-        let parts = name.map { TableName.parts($0) ?? [] }
-        guard let parts else {
-            (newSchema, newTable) = (nil, nil)
-            return
-        }
+        guard let name else { return }
+        let parts = TableName.parts(name) ?? []
         switch (selection, parts.count) {
-        case (.tables(let tables), 1) where tables.count == 1: (newSchema, newTable) = (nil, parts[0])
+        case (.tables(let tables), 1) where tables.count == 1: newTable = parts[0]
         case (.tables(let tables), 2) where tables.count == 1: (newSchema, newTable) = (parts[0], parts[1])
-        case (_, 1): (newSchema, newTable) = (parts[0], nil)
+        case (_, 1): newSchema = parts[0]
         default:
-            throw Failure(
+            throw CommandFailure(
                 "--as takes a new name: of a table for a single one, as shop.orders_old, and of a schema for several, as shop_old"
             )
         }
         if let long = parts.first(where: { $0.count > Self.nameLengthMax }) {
-            throw Failure("MariaDB takes names of at most \(Self.nameLengthMax) characters, not \(long)")
+            throw CommandFailure("MariaDB takes names of at most \(Self.nameLengthMax) characters, not \(long)")
         }
     }
 
@@ -54,4 +48,38 @@ package struct RestoredTables: Sendable, Equatable {
         let ending = "_incomplete"
         return TableName(schema: table.schema, name: table.name.prefix(nameLengthMax - ending.count) + ending)
     }
+}
+
+/// As people write them: `shop.orders`, and with backquotes where a name has a dot.
+extension TableName: CustomStringConvertible {
+    /// - Parameter defaultSchema: For a name without one.
+    package init?(_ text: String, in defaultSchema: String? = nil) {
+        guard let parts = Self.parts(text) else { return nil }
+        switch parts.count {
+        case 1: if let defaultSchema { self.init(schema: defaultSchema, name: parts[0]) } else { return nil }
+        case 2: self.init(schema: parts[0], name: parts[1])
+        default: return nil
+        }
+    }
+
+    /// Nil for what names nothing.
+    static func parts(_ text: String) -> [String]? {
+        var parts = [""]
+        var isQuoted = false
+        var rest = text[...]
+        while let sign = rest.popFirst() {
+            switch sign {
+            case "`" where isQuoted && rest.first == "`":
+                rest.removeFirst()
+                parts[parts.count - 1].append(sign)
+            case "`": isQuoted.toggle()
+            case "." where !isQuoted: parts.append("")
+            default: parts[parts.count - 1].append(sign)
+            }
+        }
+        return isQuoted || parts.contains(where: \.isEmpty) ? nil : parts
+    }
+
+    var quoted: String { SQLSession.quoted(schema) + "." + SQLSession.quoted(name) }
+    public var description: String { "\(schema).\(name)" }
 }

@@ -7,7 +7,7 @@ import Synchronization
 /// Copies tables from a restored server into the running cluster, as an ordinary client of the leader. Existing tables stay as they
 /// are.
 package final class TableRestore: Sendable {
-    package struct Table: Codable, Equatable, Sendable {
+    package struct TableResult: Codable, Equatable, Sendable {
         package var table: String
         package var restoredAs: String
         package var rows: UInt64
@@ -18,7 +18,8 @@ package final class TableRestore: Sendable {
         }
     }
 
-    private enum Created: Equatable, CustomStringConvertible {
+    /// An object that the restore has created in the cluster, and drops again if it does not finish.
+    private enum CreatedObject: Equatable, CustomStringConvertible {
         case table(TableName)
         case sequence(TableName)
         case schema(String)
@@ -33,7 +34,7 @@ package final class TableRestore: Sendable {
     }
 
     package struct Result: Codable, Sendable {
-        package var tables: [Table] = []
+        package var tables: [TableResult] = []
         /// What came back in another form, or not at all.
         package var notes: [String] = []
     }
@@ -41,7 +42,7 @@ package final class TableRestore: Sendable {
     private let request: RestoredTables
     private let cluster: SQLConfiguration
     /// What an interrupted restore takes back, the last one first.
-    private let created = Mutex<[Created]>([])
+    private let created = Mutex<[CreatedObject]>([])
     private let writers = Mutex<RowWriters?>(nil)
     private let undoing = NSLock()
 
@@ -58,12 +59,8 @@ package final class TableRestore: Sendable {
         defer { session.close() }
         switch request.selection {
         case .tables(let tables): for table in tables { try requireFree(request.newName(of: table), session) }
-        case .schema(let schema): try requireEmptySchema(newSchema(of: schema), session)
+        case .schema(let schema): try requireEmptySchema(request.newSchema ?? schema, session)
         }
-    }
-
-    private func newSchema(of schema: String) -> String {
-        request.newName(of: TableName(schema: schema, name: "")).schema
     }
 
     private func requireFree(_ table: TableName, _ session: SQLSession) throws {
@@ -84,14 +81,16 @@ package final class TableRestore: Sendable {
     }
 
     private func requireEmptySchema(_ schema: String, _ session: SQLSession) throws {
-        let count = try session.execute(
-            "SELECT COUNT(*) FROM information_schema.TABLES WHERE TABLE_SCHEMA = ?", [.string(schema)]
-        ).scalar
-        guard count == "0" else {
+        guard try Self.isEmpty(schema, session) else {
             throw CopyError(
                 "the schema \(schema) has tables, and nothing is overwritten. Add --as with the name of a new schema, as --as \(schema)_old"
             )
         }
+    }
+
+    private static func isEmpty(_ schema: String, _ session: SQLSession) throws(SQLError) -> Bool {
+        let query = "SELECT COUNT(*) FROM information_schema.TABLES WHERE TABLE_SCHEMA = ?"
+        return try session.execute(query, [.string(schema)]).scalar == "0"
     }
 
     private func connect() throws(SQLError) -> SQLSession {
@@ -108,7 +107,7 @@ package final class TableRestore: Sendable {
     /// - Parameters:
     ///   - source: The restored server. Nobody else uses it, and it is thrown away afterwards.
     ///   - freeBytes: What the smallest disk has for the new tables, as far as it is known.
-    package func run(from source: SQLConfiguration, freeBytes: UInt64, _ say: (String) -> Void) throws -> Result {
+    package func run(from source: SQLConfiguration, freeBytes: UInt64, _ progress: (String) -> Void) throws -> Result {
         let old = try SQLSession(source)
         defer { old.close() }
         let backup = BackedUpTables(session: old, request: request)
@@ -130,27 +129,26 @@ package final class TableRestore: Sendable {
                 try create(.sequence(name), by: try backup.definition(of: item, as: name), session)
                 try session.query("DO SETVAL(\(name.quoted), \(try backup.nextValue(of: item)), 0)")
             }
-            result.tables = try copyRows(of: items.filter(\.kind.hasRows), backup, session, source, say)
+            result.tables = try copyRows(of: items.filter(\.kind.hasRows), backup, session, source, progress)
         } catch {
             undo()
-            throw explain(error)
+            guard (error as? SQLError)?.isOutcomeUnknown == true else { throw error }
+            throw CopyError("the connection to the leader was lost during the restore. Run it again (\(error))")
         }
         // Now the tables are whole, and stay.
         created.withLock { $0 = [] }
-        var notes: [String] = []
+        let skipped = { (name: String, reason: String) in result.notes.append("not restored: \(name): \(reason)") }
         do throws(SQLError) {
-            let programs = try backup.programs { notes.append($0) }
-            notes += try createPrograms(programs, session)
-        } catch { notes.append("triggers and views are not restored: \(error)") }
-        result.notes = notes
+            try ObjectWriter(cluster: session) { skipped($0, $1.message) }.create(backup.programs(skipped))
+        } catch { result.notes.append("triggers and views are not restored: \(error)") }
         return result
     }
 
     private func createSchemas(
-        _ items: [BackedUpTables.Item], _ backup: BackedUpTables, _ session: SQLSession
+        _ items: [BackedUpTables.Table], _ backup: BackedUpTables, _ session: SQLSession
     ) throws(SQLError) {
         for schema in Set(items.map(\.name.schema)).sorted() {
-            let new = newSchema(of: schema)
+            let new = request.newSchema ?? schema
             let known = try session.execute(
                 "SELECT 1 FROM information_schema.SCHEMATA WHERE SCHEMA_NAME = ?", [.string(new)])
             guard known.rows.isEmpty else { continue }
@@ -158,7 +156,7 @@ package final class TableRestore: Sendable {
         }
     }
 
-    private func create(_ what: Created, by statement: String, _ session: SQLSession) throws(SQLError) {
+    private func create(_ what: CreatedObject, by statement: String, _ session: SQLSession) throws(SQLError) {
         // An interruption may come before the answer.
         created.withLock { $0.append(what) }
         do throws(SQLError) { try session.query(statement) } catch {
@@ -169,9 +167,9 @@ package final class TableRestore: Sendable {
     }
 
     private func copyRows(
-        of items: [BackedUpTables.Item], _ backup: BackedUpTables, _ session: SQLSession, _ source: SQLConfiguration,
-        _ say: (String) -> Void
-    ) throws -> [Table] {
+        of items: [BackedUpTables.Table], _ backup: BackedUpTables, _ session: SQLSession, _ source: SQLConfiguration,
+        _ progress: (String) -> Void
+    ) throws -> [TableResult] {
         guard !items.isEmpty else { return [] }
         var login = source
         login.initStatements += TableRows.settings
@@ -182,8 +180,8 @@ package final class TableRestore: Sendable {
         defer { writers.close() }
         let total = items.reduce(0) { $0 + $1.bytes }
         var (sent, written): (UInt64, UInt64) = (0, 0)
-        var said = ContinuousClock.now
-        var tables: [Table] = []
+        var reportedAt = ContinuousClock.now
+        var tables: [TableResult] = []
         var renames: [String] = []
         for item in items {
             let new = request.newName(of: item.name)
@@ -194,36 +192,20 @@ package final class TableRestore: Sendable {
             ) { statement in
                 try writers.write(statement)
                 sent += UInt64(statement.count)
-                guard ContinuousClock.now - said > .seconds(5) else { return }
-                said = .now
-                say(
+                guard ContinuousClock.now - reportedAt > .seconds(5) else { return }
+                reportedAt = .now
+                progress(
                     "writing \(item.name) into the cluster: \(sent >> 20) MB"
                         + (sent < total ? " of about \(total >> 20)" : ""))
             }
             let count = try writers.finish()
-            tables.append(Table(table: "\(item.name)", restoredAs: "\(new)", rows: count - written))
+            tables.append(TableResult(table: "\(item.name)", restoredAs: "\(new)", rows: count - written))
             written = count
             renames.append("\(unfinished.quoted) TO \(new.quoted)")
         }
         // All or none.
         try session.query("RENAME TABLE " + renames.joined(separator: ", "))
         return tables
-    }
-
-    /// - Returns: what could not be made.
-    private func createPrograms(_ programs: [DatabaseObject], _ session: SQLSession) throws(SQLError) -> [String] {
-        var notes: [String] = []
-        try ObjectWriter(cluster: session) { notes.append("not restored: \($0): \($1.message)") }.create(programs)
-        return notes
-    }
-
-    private func explain(_ error: any Error) -> any Error {
-        guard let error = error as? SQLError else { return error }
-        if error.isOutcomeUnknown {
-            return CopyError(
-                "the connection to the leader was lost, so the restore has begun in vain. Run it again (\(error))")
-        }
-        return error
     }
 
     // MARK: An end before the end
@@ -234,10 +216,7 @@ package final class TableRestore: Sendable {
         undoing.lock()
         defer { undoing.unlock() }
         writers.withLock { $0?.close() }
-        let created = created.withLock { created in
-            defer { created = [] }
-            return created
-        }
+        let created = created.withLock { exchange(&$0, with: []) }
         guard !created.isEmpty else { return }
         do throws(SQLError) {
             let session = try connect()
@@ -249,15 +228,13 @@ package final class TableRestore: Sendable {
         }
     }
 
-    private static func drop(_ what: Created, _ session: SQLSession) throws(SQLError) {
+    private static func drop(_ what: CreatedObject, _ session: SQLSession) throws(SQLError) {
         switch what {
         case .table(let name): try session.query("DROP TABLE IF EXISTS \(name.quoted)")
         case .sequence(let name): try session.query("DROP SEQUENCE IF EXISTS \(name.quoted)")
         case .schema(let name):
             // Somebody may use it by now.
-            let tables = try session.execute(
-                "SELECT COUNT(*) FROM information_schema.TABLES WHERE TABLE_SCHEMA = ?", [.string(name)])
-            if tables.scalar == "0" { try session.query("DROP DATABASE IF EXISTS \(SQLSession.quoted(name))") }
+            if try isEmpty(name, session) { try session.query("DROP DATABASE IF EXISTS \(SQLSession.quoted(name))") }
         }
     }
 }

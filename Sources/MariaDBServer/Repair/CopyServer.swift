@@ -1,7 +1,7 @@
 import ClusterCore
 import DataTransfer
+import Jobs
 import Logging
-import NIOCore
 import Platform
 import ReplicatedLog
 import Replication
@@ -9,27 +9,32 @@ import WANLink
 
 /// Gives other members copies of this node's database, one at a time.
 @NodeLoop
-package final class CopyServer: NodeComponent {
-    package let environment: NodeEnvironment
+final class CopyServer: NodeComponent {
+    let environment: NodeEnvironment
     private let driver: DatabaseDriver
     private var donor: CopyDonor?
-    private var sending: Task<Void, Never>?
+    private let sending: Job
     /// Where tables outside InnoDB come and go all the time, one copy is made again, and not all of them for ever.
     private var acceptsChanges = false
 
-    package init(_ environment: NodeEnvironment, _ driver: DatabaseDriver) {
+    private static let catchUpTimeout = Duration.seconds(60)
+    private static let pollInterval = Duration.seconds(1)
+    private static let flushTimeout = Duration.seconds(10)
+
+    init(_ environment: NodeEnvironment, _ driver: DatabaseDriver) {
         self.environment = environment
         self.driver = driver
+        sending = environment.jobs.makeJob("sending a copy")
     }
 
     /// - Parameter isSpooled: The copy goes to this host's disk first, so that its receiver may be slow.
-    package func open(for id: String, isSpooled: Bool = false) -> CopyStream {
+    func open(for id: String, isSpooled: Bool = false) -> CopyStream {
         guard donor == nil else { return .refused("this node is already giving another member a copy") }
         let ends: (Descriptor, Descriptor)
         do { ends = try Descriptor.socketPair() } catch { return .refused("\(error)") }
         let donor = CopyDonor(over: ends.0)
         self.donor = donor
-        sending = Task { [logger] in
+        sending.start { [self] in
             do {
                 let request = try await BlockingThread.run("copy") { try donor.request() }
                 var prepared: CopyDonor.Source
@@ -39,13 +44,12 @@ package final class CopyServer: NodeComponent {
                 }
                 prepared.isSpooled = prepared.isSpooled || isSpooled
                 logger.notice("sending a copy of the database", metadata: ["to": "\(id)"])
-                let acceptsChanges = self.acceptsChanges
-                try await BlockingThread.run("copy") { [prepared] in
+                try await BlockingThread.run("copy") { [prepared, acceptsChanges] in
                     try donor.send(prepared, as: request, acceptsChanges: acceptsChanges)
                 }
                 logger.notice("the copy of the database is sent", metadata: ["to": "\(id)"])
             } catch {
-                if error as? CopyError == CopyDonor.tablesChanged { self.acceptsChanges = true }
+                if error as? CopyError == CopyDonor.tablesChanged { acceptsChanges = true }
                 logger.warning("could not send a copy of the database to \(id): \(error)")
             }
             self.donor = nil
@@ -55,12 +59,12 @@ package final class CopyServer: NodeComponent {
 
     /// Waits until this node's database holds what the request wants.
     private func source(for request: CopyRequest) async throws -> CopyDonor.Source {
-        let deadline = ContinuousClock.now + .seconds(60)
+        let deadline = clock.now + Self.catchUpTimeout
         // A database that stops applying meanwhile is refused below.
-        while driver.damage == nil, try await !driver.waitUntilApplied(request.through, within: .seconds(1)) {
-            guard .now < deadline else { throw CopyError("the donor's database is too far behind the log") }
+        while driver.damage == nil, try await !driver.waitUntilApplied(request.through, within: Self.pollInterval) {
+            guard clock.now < deadline else { throw CopyError("the donor's database is too far behind the log") }
         }
-        do { try await DirtyPages.write(driver.server.administration, within: .seconds(10)) } catch {
+        do { try await DirtyPages.write(driver.server.administration, within: Self.flushTimeout) } catch {
             logger.debug("the copy begins with changes in memory", metadata: ["error": "\(error)"])
         }
         switch driver.role.state {
@@ -80,8 +84,8 @@ package final class CopyServer: NodeComponent {
         }
     }
 
-    package func cancel(_ reason: String) {
-        sending?.cancel()
+    func cancel(_ reason: String) {
+        sending.cancel()
         donor?.cancel(reason)
     }
 }

@@ -11,7 +11,7 @@ extension Rebuild {
         DoubtResolution(
             cluster.membership.members.filter(\.role.hasDatabase).map { member in
                 guard member.number != identity.number else {
-                    return .init(number: member.number, doubt: driver.doubt, applied: driver.appliedLSN)
+                    return .init(number: member.number, doubt: database.doubt, applied: database.appliedLSN)
                 }
                 let report = cluster.recentReport(of: member.number)
                 return .init(
@@ -22,14 +22,14 @@ extension Rebuild {
 
     /// Trusts this member's database if it is the one to continue with.
     func resolveDoubt() {
-        guard driver.doubt != nil, resolution == .trust(identity.number) else { return }
+        guard database.doubt != nil, resolution == .trust(identity.number) else { return }
         trust("because there is no other one to copy")
     }
 
     /// Trusts this member's database because an administrator has chosen it.
-    package func trustOnRequest() throws(AdministrationError) {
+    func trustOnRequest() throws(AdministrationError) {
         let id = identity.nodeID
-        guard let doubt = driver.doubt else {
+        guard let doubt = database.doubt else {
             throw .refused(reason: "the database of \(id) is not in doubt; see `wolfscale status`")
         }
         guard doubt != .unusable else {
@@ -44,7 +44,7 @@ extension Rebuild {
     }
 
     /// What an administrator can do when waiting for a copy is of no use; nil otherwise.
-    package var adviceOnDoubt: String? {
+    var adviceOnDoubt: String? {
         let offline = cluster.others.filter { $0.role.hasDatabase && cluster.recentReport(of: $0.number) == nil }
         let first =
             offline.isEmpty ? "" : "start \(offline.map(\.id).joined(separator: " or ")); if that is impossible, "
@@ -62,7 +62,7 @@ extension Rebuild {
             "this database counts as complete, \(why). Compare it with a backup, and make a new one: \(reasonToRebuild ?? "")"
         logger.critical("\(text)")
         history.record("database.trusted", text)
-        driver.trust()
+        database.trust()
         peers.sendReport()
     }
 }

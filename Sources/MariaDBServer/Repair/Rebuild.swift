@@ -1,196 +1,259 @@
 import APIModel
 import ClusterCore
+import Config
 import DataTransfer
 import Foundation
+import Jobs
 import Logging
-import MariaDBWire
 import NIOCore
-import NIOPosix
 import Platform
 import ReplicatedLog
 import Replication
 import Synchronization
-import WANLink
 
-/// Replaces this node's database by a copy of another member's, and remembers how that goes.
+/// Replaces this node's database with a copy of another member's: decides when, asks the leader, and receives the copy.
 @NodeLoop
-package final class Rebuild: NodeComponent {
-    /// Written by the thread that copies.
-    private final class Shown: Sendable { let progress = Mutex<RebuildProgress?>(nil) }
+final class Rebuild: NodeComponent {
+    let database: any RebuildableDatabase
+    /// The pending explicit request for a rebuild; nil once the database is replaced.
+    private(set) var requested: RebuildOptions?
+    /// The id of the last rebuild request that the leader sent, or 0.
+    private(set) var lastRequestID: UInt32 = 0
+    /// Why a necessary rebuild cannot start.
+    private(set) var obstacle: String?
+    /// When the last rebuild finished, in ISO 8601.
+    private(set) var copiedAt: String?
+    var ineffectiveCopies = IneffectiveCopies()
 
-    package let environment: NodeEnvironment
-    let consensus: Consensus
-    let driver: DatabaseDriver
-    private let shown = Shown()
-    /// What an administrator asked for; nil once the database is replaced.
-    package var requested: RebuildOptions?
-    /// The id of the last request that the leader sent, or 0.
-    package internal(set) var lastRequestID: UInt32 = 0
-    /// Why the database is being replaced, or was last.
-    var reason = ""
-    /// Why the leader, or the configuration, lets nothing happen for now.
-    package var obstacle: String?
-    var mayHoldReplaced = true
-    var removing: Task<Void, Never>?
-    /// Waits for the leader's permission.
-    package var asking: Task<Void, Never>?
-    /// Whether the donor began the last attempt.
-    private var hasBegun = false
-    /// Whether the server was stopped for a copy, which has not taken its place yet. Only a copy helps then.
-    private var isUnderWay = false
-    private var requestedAt = ContinuousClock.now
-    private static let requestLifetime = Duration.seconds(60)
-    /// Whether the last failure says something about the copy. A donor may also be busy for a while.
-    private var isTelling: Bool { hasBegun || ContinuousClock.now - requestedAt > Self.requestLifetime }
-    package private(set) var copiedAt: String?
-    package var ineffectiveCopies = IneffectiveCopies()
-    private var failures = 0
+    private let consensus: Consensus
+    /// Asks the leader for permission to rebuild. The copy itself runs as an action of the role reconciler.
+    private let permit: Job
+    private let cleanup: Job
+    private nonisolated let transfer = Mutex<RebuildProgress?>(nil)
+    /// The reason for the current or last rebuild.
+    private var reason = ""
+    private var mayHaveOldData = true
+    private var hasDonorBegun = false
+    /// Whether the server was stopped for a copy that is not installed yet. The rebuild cannot be given up then.
+    private var hasStoppedServer = false
+    private var requestedAt: ClusterCore.Instant
+    private var failedAttempts = 0
     private var failedDonors: [NodeNumber] = []
-    private var notBefore = ContinuousClock.now
-    private var loggedAt = ContinuousClock.now
+    private var nextLogAt = ClusterCore.Instant.zero
 
-    package init(_ consensus: Consensus, _ driver: DatabaseDriver) {
-        environment = consensus.environment
+    private static let backoff = Backoff(from: .seconds(2), upTo: .seconds(60))
+    private static let busyDonorTimeout = Duration.seconds(60)
+    private static let logInterval = Duration.seconds(5)
+
+    init(_ consensus: Consensus, _ database: any RebuildableDatabase) {
         self.consensus = consensus
-        self.driver = driver
+        self.database = database
+        permit = consensus.environment.jobs.makeJob("rebuild permit", backoff: Self.backoff)
+        cleanup = consensus.environment.jobs.makeJob("rebuild cleanup")
+        requestedAt = consensus.environment.clock.now
     }
 
-    package var progress: RebuildRecord? { shown.progress.withLock { $0?.record() } }
-    var isDue: Bool { ContinuousClock.now >= notBefore }
+    var environment: NodeEnvironment { consensus.environment }
+    var progress: RebuildRecord? { transfer.withLock { $0 }?.record(at: clock.now) }
 
-    /// An administrator may have a good database replaced. While it still runs, the request is given up if this host cannot take the
-    /// copy, and stays for a while if the donor is busy. Once it is stopped, any member may be the donor.
-    package func failed() {
-        if isUnderWay { requested?.from = nil } else if isTelling { requested = nil }
-        postpone()
-    }
+    // MARK: Explicit requests
 
-    /// The next attempt waits for longer and longer, up to a minute.
-    func postpone() {
-        failures += 1
-        notBefore = .now + .seconds(min(60, 1 << min(failures, 6)))
-    }
-
-    /// Forgets earlier failures: an administrator is waiting.
-    func beginAnew() {
-        shown.progress.withLock { $0 = nil }
-        (failures, failedDonors, notBefore, requestedAt) = (0, [], .now, .now)
-    }
-
-    package func succeeded() {
-        ineffectiveCopies.replaced(because: reason)
-        mayHoldReplaced = true
-        (requested, obstacle, failures, failedDonors, isUnderWay) = (nil, nil, 0, [], false)
-    }
-
-    func donor(among donors: [RebuildPolicy.Donor]) -> NodeNumber? {
-        RebuildPolicy.Donor.best(donors, failed: failedDonors)
-    }
-
-    /// Copies `donor`'s data and puts it in the place of the server's.
-    ///
-    /// - Parameter stop: ends the server, once the donor has begun.
-    func run(
-        _ server: any DatabaseServer, from donor: Member, through lsn: LSN, stop: () async throws -> Void
-    ) async throws {
-        let receiver = try server.copyReceiver()
-        shown.progress.withLock { $0 = RebuildProgress(donor: donor.id) }
-        hasBegun = false
+    func request(_ options: ByteBuffer) {
         do {
-            let intake = CopyChannelReader()
-            let channel = try await peers.transport.openCopy(from: donor.number, handler: intake)
-            defer { channel.close(promise: nil) }
-            let request = CopyRequest(through: lsn, bytesPerSecondMax: requested?.bytesPerSecondMax)
-            try await channel.writeAndFlush(ByteBuffer(bytes: try request.message()))
-            try await withTaskCancellationHandler {
-                let beginning = try await BlockingThread.run("copy") { try receiver.begin(from: intake) }
-                hasBegun = true
-                try await BlockingThread.run("copy") { try server.check(beginning) }
-                try await stop()
-                isUnderWay = true
-                try await BlockingThread.run("copy") { [shown] in
-                    try server.makeRoom(for: beginning)
-                    shown.progress.withLock { $0?.begin(beginning.dataBytes) }
-                    try receiver.receive(
-                        from: intake, progress: { bytes in shown.progress.withLock { $0?.copied(bytes) } },
-                        received: { shown.progress.withLock { $0?.phase = .preparing } })
-                }
-            } onCancel: {
-                channel.close(promise: nil)
+            let request = try options.decodeJSON(RebuildOptions.self)
+            guard request.id != lastRequestID else { return }
+            lastRequestID = request.id ?? 0
+            accept(request)
+            runIfNeeded()
+        } catch { logger.warning("cannot decode a rebuild request", metadata: ["error": "\(error)"]) }
+    }
+
+    /// Provisions a new member from a copy instead of replaying the log.
+    func beginWithCopy() {
+        logger.notice("beginning with a copy of the data: that is quicker than the long log")
+        accept(RebuildOptions(reason: "a copy is quicker than the long log", replacesLog: true))
+    }
+
+    /// A new request clears earlier failures and their backoff, because an administrator is waiting.
+    private func accept(_ request: RebuildOptions) {
+        (requested, requestedAt, failedAttempts, failedDonors) = (request, clock.now, 0, [])
+        transfer.withLock { $0 = nil }
+        permit.reset()
+    }
+
+    // MARK: Deciding to rebuild
+
+    /// Why this node's database should be replaced by a copy; nil while it need not.
+    var reasonToRebuild: String? {
+        if let requested { return requested.reason ?? "an administrator asked for it" }
+        switch database.roleState {
+        case .needsProvision(let reason): return reason
+        // A diverged database is rebuilt only after its orphans are exported. (I14)
+        case .diverged(let reason): return database.hasExported ? reason : nil
+        case .down, .recovering, .replica:
+            return cluster.isLeftBehind ? "the log no longer reaches back to what this node has" : database.damage
+        case .starting, .restarting, .adopted, .promoting, .primary, .draining, .fencing, .rebuilding, .stopped:
+            return nil
+        }
+    }
+
+    func runIfNeeded() {
+        if let progress, progress.failure == nil, clock.now > nextLogAt {
+            nextLogAt = clock.now + Self.logInterval
+            logger.notice("rebuilding the database: \(progress.description)")
+        }
+        removeOldData()
+        resolveDoubt()
+        // A request is void if the database has become the primary since it was made.
+        if case .primary = database.roleState { requested = nil }
+        guard let reason = reasonToRebuild else { return obstacle = nil }
+        guard !cluster.isStopping, permit.isDue else { return }
+        if requested == nil, let found = obstacleToAutomaticRebuild(for: reason) { return obstacle = found }
+        guard cluster.leaderMember != nil else { return }
+        peers.sendReport()
+        permit.start { try await self.startIfPermitted(for: reason) }
+    }
+
+    private func obstacleToAutomaticRebuild(for reason: String) -> String? {
+        if cluster.isPaused { return "repairs are paused until \(cluster.pause.until)" }
+        let missedRecovery = cluster.isLeftBehind && cluster.lastTerm.era < cluster.term.era
+        if cluster.divergedAt != nil || database.hasAbandonedWrites || missedRecovery {
+            return "it may hold writes that the recovered cluster lacks; look at them first"
+        }
+        guard configuration.database.rebuild == .automatic else { return "database.rebuild = \"ask\"" }
+        return ineffectiveCopies.obstacle(for: reason)
+    }
+
+    private func startIfPermitted(for reason: String) async throws {
+        // The leader may be this node: one whose database cannot serve stays leader while no other member can lead.
+        switch try await peers.askLeader(.rebuild(id: identity.nodeID, isWanted: requested != nil)).get() {
+        case .done:
+            (obstacle, self.reason) = (nil, reason)
+            database.handle(.rebuild(reason: reason))
+        case .refused(let why), .tryLater(let why):
+            if obstacle != why {
+                logger.warning("the database cannot be rebuilt yet: \(why)")
+                history.record("database.rebuild", why)
             }
-            try Task.checkCancellation()
-            try await BlockingThread.run("copy") { try server.finishReplacing() }
-            copiedAt = Date().formatted(Date.ISO8601FormatStyle(includingFractionalSeconds: true))
-            shown.progress.withLock { $0 = nil }
-        } catch {
+            obstacle = why
+            throw CopyError(why)
+        case let answer: throw CopyError("unexpected answer from the leader: \(answer)")
+        }
+    }
+
+    // MARK: Receiving the copy
+
+    /// - Parameter stop: Stops the local server. Called before its data or the log is touched.
+    func replaceDatabase(stop: @NodeLoop () async throws -> Void) async throws {
+        guard let donor = try chooseDonor() else {
+            throw CopyError("no other member has a database that could be copied")
+        }
+        if cluster.divergedAt != nil, !database.hasExported { try await database.exportOrphans() }
+        if cluster.isLeftBehind || requested?.replacesLog == true || cluster.divergedAt != nil {
+            try await stop()
+            try await consensus.restartLog()
+        }
+        // The copy must reach this entry, because only the entries after it are sure to be in the local log.
+        let lsn = cluster.committed
+        let receiver = try database.copyReceiver()
+        transfer.withLock { $0 = RebuildProgress(donor: donor.id) }
+        hasDonorBegun = false
+        do { try await install(from: donor, with: receiver, through: lsn, stop: stop) } catch {
             failedDonors = failedDonors.filter { $0 != donor.number } + [donor.number]
-            if !Task.isCancelled, shown.progress.withLock({ $0?.phase == .preparing }) {
-                ineffectiveCopies.couldNotPrepare("\(error)")
-            }
-            if isTelling {
-                shown.progress.withLock { $0?.failure = "\(error)" }
-            } else {
+            let phase = transfer.withLock { $0?.phase }
+            if !Task.isCancelled, phase == .preparing { ineffectiveCopies.couldNotPrepare("\(error)") }
+            if isDonorBusy {
                 logger.notice("the copy is tried again: \(error)")
-                shown.progress.withLock { $0 = nil }
+                transfer.withLock { $0 = nil }
+            } else {
+                transfer.withLock { $0?.failure = "\(error)" }
             }
             throw error
         }
+        copiedAt = clock.date.formatted(Date.ISO8601FormatStyle(includingFractionalSeconds: true))
+        transfer.withLock { $0 = nil }
+        await database.recordReplacement(holding: try cluster.log.state(through: lsn).position)
     }
 
-    /// Says how far the copy is, now and then.
-    func report() {
-        guard let progress, progress.failure == nil, ContinuousClock.now - loggedAt > .seconds(5) else { return }
-        loggedAt = .now
-        logger.notice("rebuilding the database: \(progress.description)")
-    }
-}
-
-/// Copies that did not help. Then the files are not the cause, and another copy would only cost the members that are copied.
-package struct IneffectiveCopies: Sendable {
-    /// That never came to follow the log.
-    private var count = 0
-    private static let countMax = 2
-    /// After which the same problem came back soon.
-    private var problem = ""
-    private var returns = 0
-    private var copiedAt: ContinuousClock.Instant?
-    private static let returnsMax = 3
-    private static let soon = Duration.seconds(120)
-
-    /// That arrived whole, and could not be made into a data directory.
-    private var unusable = (count: 0, reason: "")
-    private static let unusableMax = 3
-
-    init() {}
-
-    mutating func couldNotPrepare(_ reason: String) { unusable = (unusable.count + 1, reason) }
-
-    /// - Parameter reason: why the database was replaced.
-    mutating func replaced(because reason: String = "", at now: ContinuousClock.Instant = .now) {
-        count += 1
-        // Positions and times differ from one time to the next.
-        let problem = reason.filter { !$0.isNumber }
-        let isSame = problem == self.problem && copiedAt.map { now - $0 < Self.soon } ?? false
-        (self.problem, returns, copiedAt) = (problem, isSame ? returns + 1 : 1, now)
+    private func chooseDonor() throws -> Member? {
+        let membership = cluster.knownMembership
+        if let id = requested?.from {
+            guard let member = membership[id: id], member.role.hasDatabase, member.number != identity.number else {
+                throw CopyError("\(id) is not a member with a database that could be copied")
+            }
+            return member
+        }
+        let donors = membership.members.compactMap { member -> RebuildPolicy.Donor? in
+            guard member.number != identity.number, let report = cluster.recentReport(of: member.number),
+                [.replica, .primary].contains(report.database),
+                // A donor that is not ahead of a stopped applier may stop at the same transaction.
+                database.stoppedAt == nil || report.applied > database.appliedLSN
+            else { return nil }
+            return RebuildPolicy.Donor(
+                number: member.number, isPrimary: report.database == .primary,
+                isNear: member.site == configuration.node.site,
+                entriesBehind: report.last - min(report.applied, report.last))
+        }
+        return RebuildPolicy.Donor.best(donors, failed: failedDonors).flatMap { membership[$0] }
     }
 
-    package mutating func follows() { (count, unusable.count) = (0, 0) }
+    private func install(
+        from donor: Member, with receiver: CopyReceiver, through lsn: LSN, stop: @NodeLoop () async throws -> Void
+    ) async throws {
+        let stream = CopyChannelReader()
+        let channel = try await peers.transport.openCopy(from: donor.number, handler: stream)
+        defer { channel.close(promise: nil) }
+        let request = CopyRequest(through: lsn, bytesPerSecondMax: requested?.bytesPerSecondMax)
+        try await channel.writeAndFlush(ByteBuffer(bytes: try request.message()))
+        try await withTaskCancellationHandler {
+            let beginning = try await BlockingThread.run("copy") { try receiver.begin(from: stream) }
+            hasDonorBegun = true
+            try await BlockingThread.run("copy") { try self.database.check(beginning) }
+            try await stop()
+            hasStoppedServer = true
+            try await BlockingThread.run("copy") { [self, clock] in
+                try database.makeRoom(for: beginning)
+                transfer.withLock { $0?.begin(beginning.dataBytes) }
+                try receiver.receive(
+                    from: stream, progress: { bytes in transfer.withLock { $0?.copied(bytes, at: clock.now) } },
+                    received: { transfer.withLock { $0?.phase = .preparing } })
+            }
+        } onCancel: {
+            channel.close(promise: nil)
+        }
+        try Task.checkCancellation()
+        try await BlockingThread.run("copy") { try self.database.finishReplacing() }
+    }
 
-    /// Why no further copy is made for that reason, unless an administrator asks for it.
-    func obstacle(for reason: String = "", at now: ContinuousClock.Instant = .now) -> String? {
-        if count >= Self.countMax {
-            return "\(count) copies of other members' databases did not work here either. Read mariadbd.err and check "
-                + "database.server_options, then run `wolfscale rebuild NODE`"
+    // MARK: After an attempt
+
+    /// Whether the last attempt may have failed only because the donor is temporarily busy.
+    private var isDonorBusy: Bool { !hasDonorBegun && clock.now - requestedAt <= Self.busyDonorTimeout }
+
+    /// Schedules the next attempt. A request may concern a good database, so it is dropped if the server still runs,
+    /// unless the donor is only busy. Once the server was stopped, the request stays and accepts any donor.
+    func failed() {
+        if hasStoppedServer { requested?.from = nil } else if !isDonorBusy { requested = nil }
+        failedAttempts += 1
+        permit.postpone(by: Self.backoff.delay(afterFailures: failedAttempts))
+    }
+
+    func succeeded() {
+        ineffectiveCopies.replaced(because: reason, at: clock.now)
+        mayHaveOldData = true
+        (requested, obstacle, failedAttempts, failedDonors, hasStoppedServer) = (nil, nil, 0, [], false)
+    }
+
+    /// Deletes the replaced data directory once the new database has caught up with the log.
+    private func removeOldData() {
+        guard mayHaveOldData, database.roleState == .replica, database.stoppedAt == nil,
+            database.appliedLSN >= cluster.committed, cluster.committed > .zero
+        else { return }
+        mayHaveOldData = false
+        cleanup.start {
+            try await BlockingThread.run("copy") { try self.database.removeReplaced() }
+        } onFailure: {
+            self.logger.warning("cannot remove the database that was replaced", metadata: ["error": "\($0)"])
         }
-        if unusable.count >= Self.unusableMax {
-            return "\(unusable.count) copies could not be prepared on this host (\(unusable.reason)). Correct that, "
-                + "then run `wolfscale rebuild NODE`"
-        }
-        if returns >= Self.returnsMax, reason.filter({ !$0.isNumber }) == problem {
-            return
-                "\(returns) copies have not ended this problem, so the other members may have it, too. Correct what the message "
-                + "names at the leader, then run `wolfscale rebuild NODE`"
-        }
-        return nil
     }
 }

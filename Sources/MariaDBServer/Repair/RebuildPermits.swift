@@ -15,30 +15,25 @@ import WANLink
 package final class RebuildPermits: NodeComponent {
     package let environment: NodeEnvironment
     /// Whom this node, as the leader, lets rebuild its database, until that member's reports say that it does.
-    private var grants: [NodeNumber: ContinuousClock.Instant] = [:]
+    private var grants: [NodeNumber: ClusterCore.Instant] = [:]
     /// Requests that their members have not acknowledged yet.
-    private var pending: [NodeNumber: (id: UInt32, message: ByteBuffer, expiry: ContinuousClock.Instant)] = [:]
+    private var pending: [NodeNumber: (id: UInt32, message: ByteBuffer, expiry: ClusterCore.Instant)] = [:]
 
     /// For how long a request is sent again.
     private static let deliveryTimeout = Duration.seconds(30)
+    private static let grantLifetime = Duration.seconds(5)
 
     package init(_ environment: NodeEnvironment) { self.environment = environment }
 
     /// What a new member should begin with. The log has what the data went through, which may be many times as much.
     package func isCopyQuicker() async -> Bool {
         let logBytes = cluster.log.bytes(after: .zero)
-        guard configuration.database.managed, CopyOrLog.isCopyQuicker(logBytes: logBytes, dataBytes: 0) else {
+        guard configuration.database.managed, RebuildPolicy.isCopyQuicker(logBytes: logBytes, dataBytes: 0) else {
             return false
         }
         let directory = ServerPaths(dataDirectory: configuration.node.dataDirectory).data
-        do {
-            let dataBytes = try await BlockingThread.run("size") { DirectorySize.bytes(of: directory) }
-            return CopyOrLog.isCopyQuicker(logBytes: logBytes, dataBytes: dataBytes)
-        } catch {
-            logger.debug(
-                "the data could not be measured, so a new member gets the log", metadata: ["error": "\(error)"])
-            return false
-        }
+        let dataBytes = try? await BlockingThread.run("size") { DirectorySize.bytes(of: directory) }
+        return dataBytes.map { RebuildPolicy.isCopyQuicker(logBytes: logBytes, dataBytes: $0) } ?? false
     }
 
     /// As the leader: tells the member, which then asks when it may begin.
@@ -68,7 +63,7 @@ package final class RebuildPermits: NodeComponent {
         do { message = PeerMessage.encode(rebuild: try ByteBuffer(json: options)) } catch {
             throw .invalid(reason: "\(error)")
         }
-        pending[member.number] = (requestID, message, .now + Self.deliveryTimeout)
+        pending[member.number] = (requestID, message, clock.now + Self.deliveryTimeout)
         peers.sendControl(message, to: member.number)
         return member
     }
@@ -78,7 +73,7 @@ package final class RebuildPermits: NodeComponent {
         for (member, request) in pending {
             // An earlier release acknowledges nothing, and would rebuild once for each message.
             let isDone = cluster.recentReport(of: member).map { $0.rebuildRequest ?? request.id } == request.id
-            if isDone || request.expiry < .now {
+            if isDone || request.expiry < clock.now {
                 pending[member] = nil
             } else {
                 peers.sendControl(request.message, to: member)
@@ -90,11 +85,10 @@ package final class RebuildPermits: NodeComponent {
         guard cluster.isLeader, let asking = cluster.membership[id: id] else {
             return .tryLater(reason: "the leader has changed")
         }
-        let now = ContinuousClock.now
-        grants = grants.filter { now - $0.value < .seconds(5) }
+        grants = grants.filter { clock.now - $0.value < Self.grantLifetime }
         switch RebuildPolicy.decide(asking.number, isWanted: isWanted, databases) {
         case .yes:
-            grants[asking.number] = now
+            grants[asking.number] = clock.now
             return .done
         case .later(let reason): return .tryLater(reason: reason)
         case .ask(let reason): return .refused(reason: reason)
@@ -102,28 +96,16 @@ package final class RebuildPermits: NodeComponent {
     }
 
     /// Of all members, as this one knows them.
-    package var databases: [RebuildPolicy.Database] {
+    var databases: [RebuildPolicy.Database] {
         cluster.membership.members.filter(\.role.hasDatabase).map { member in
             let isOwn = member.number == identity.number
             let report = cluster.report(of: member.number)
-            var database = RebuildPolicy.Database(
+            return RebuildPolicy.Database(
                 id: member.id, number: member.number, isGood: report?.database == (isOwn ? .primary : .replica),
                 isRebuilding: !isOwn && (report?.database == .rebuilding || grants[member.number] != nil),
-                stoppedAt: isOwn ? nil : report?.stoppedAt)
-            database.running = report?.software?.mariadb.flatMap { ServerVersion($0)?.series }
-            database.installed = report?.software?.installed.flatMap { ServerVersion($0)?.series }
-            return database
+                stoppedAt: isOwn ? nil : report?.stoppedAt,
+                running: report?.software?.mariadb.flatMap { ServerVersion($0)?.series },
+                installed: report?.software?.installed.flatMap { ServerVersion($0)?.series })
         }
-    }
-}
-
-/// Which of the two gives a new member its data sooner.
-enum CopyOrLog {
-    /// What a copy costs however little there is: it has the server's own files, and is prepared at the end.
-    private static let copyBytesMin: UInt64 = 300 << 20
-
-    /// Files are copied about twice as quickly as the log is applied.
-    static func isCopyQuicker(logBytes: UInt64, dataBytes: UInt64) -> Bool {
-        logBytes > copyBytesMin + dataBytes / 2
     }
 }

@@ -3,29 +3,21 @@ import Probes
 
 /// Decides, at the leader, whether a member's database may be replaced by a copy now: one at a time, and only while another good
 /// copy exists. (I14)
-package struct RebuildPolicy {
+enum RebuildPolicy {
     /// What the leader knows of a member's database.
-    package struct Database: Equatable, Sendable {
+    struct Database: Equatable, Sendable {
         var id: String
         var number: NodeNumber
         /// It serves or follows.
-        package var isGood: Bool
+        var isGood: Bool
         var isRebuilding: Bool
         /// The transaction at which replication stopped for good.
         var stoppedAt: String?
         /// Of the server that runs there, and of the one that would start on a copy.
         var running, installed: ServerVersion.Series?
-
-        init(id: String, number: NodeNumber, isGood: Bool, isRebuilding: Bool, stoppedAt: String? = nil) {
-            self.id = id
-            self.number = number
-            self.isGood = isGood
-            self.isRebuilding = isRebuilding
-            self.stoppedAt = stoppedAt
-        }
     }
 
-    enum Answer: Equatable, Sendable {
+    enum Decision: Equatable, Sendable {
         case yes
         case later(reason: String)
         /// Nothing changes by waiting; a person has to decide.
@@ -33,7 +25,7 @@ package struct RebuildPolicy {
     }
 
     /// - Parameter isWanted: an administrator asked for it, and knows better.
-    static func decide(_ asking: NodeNumber, isWanted: Bool, _ databases: [Database]) -> Answer {
+    static func decide(_ asking: NodeNumber, isWanted: Bool, _ databases: [Database]) -> Decision {
         let others = databases.filter { $0.number != asking }
         if let busy = others.first(where: \.isRebuilding) {
             return .later(reason: "\(busy.id) is being rebuilt, and one database is rebuilt at a time")
@@ -62,19 +54,20 @@ package struct RebuildPolicy {
         return .yes
     }
 
+    /// The fixed cost of a copy, in bytes of log: it includes the server's own files, and must be prepared.
+    private static let copyOverheadBytes: UInt64 = 300 << 20
+
+    /// Whether a copy provisions a new member sooner than the log. Files are copied about twice as fast as the log is applied.
+    static func isCopyQuicker(logBytes: UInt64, dataBytes: UInt64) -> Bool {
+        logBytes > copyOverheadBytes + dataBytes / 2
+    }
+
     /// Where a copy comes from: the follower that is least behind, near by if there is one; the leader only if nothing else is left.
     struct Donor: Equatable, Sendable {
         var number: NodeNumber
         var isPrimary: Bool
         var isNear: Bool
         var entriesBehind: UInt64
-
-        init(number: NodeNumber, isPrimary: Bool, isNear: Bool, entriesBehind: UInt64) {
-            self.number = number
-            self.isPrimary = isPrimary
-            self.isNear = isNear
-            self.entriesBehind = entriesBehind
-        }
 
         private var rank: (Int, Int, UInt64) { (isPrimary ? 1 : 0, isNear ? 0 : 1, entriesBehind) }
 
@@ -83,5 +76,53 @@ package struct RebuildPolicy {
             let untried = donors.filter { !failed.contains($0.number) }
             return untried.min { $0.rank < $1.rank }?.number ?? failed.first(where: donors.map(\.number).contains)
         }
+    }
+}
+
+/// Copies that did not help. Then the files are not the cause, and another copy would only cost the members that are copied.
+struct IneffectiveCopies: Sendable {
+    /// That never came to follow the log.
+    private var count = 0
+    private static let countMax = 2
+    /// After which the same problem came back soon.
+    private var problem = ""
+    private var recurrences = 0
+    private var copiedAt: Instant?
+    private static let recurrencesMax = 3
+    private static let recurrenceWindow = Duration.seconds(120)
+
+    /// That arrived whole, and could not be made into a data directory.
+    private var unusable = (count: 0, reason: "")
+    private static let unusableMax = 3
+
+    mutating func couldNotPrepare(_ reason: String) { unusable = (unusable.count + 1, reason) }
+
+    /// - Parameter reason: why the database was replaced.
+    mutating func replaced(because reason: String, at now: Instant) {
+        count += 1
+        // Positions and times differ from one time to the next.
+        let problem = reason.filter { !$0.isNumber }
+        let isSame = problem == self.problem && copiedAt.map { now - $0 < Self.recurrenceWindow } ?? false
+        (self.problem, recurrences, copiedAt) = (problem, isSame ? recurrences + 1 : 1, now)
+    }
+
+    mutating func follows() { (count, unusable.count) = (0, 0) }
+
+    /// Why no further copy is made for that reason, unless an administrator asks for it.
+    func obstacle(for reason: String) -> String? {
+        if count >= Self.countMax {
+            return "\(count) copies of other members' databases did not work here either. Read mariadbd.err and check "
+                + "database.server_options, then run `wolfscale rebuild NODE`"
+        }
+        if unusable.count >= Self.unusableMax {
+            return "\(unusable.count) copies could not be prepared on this host (\(unusable.reason)). Correct that, "
+                + "then run `wolfscale rebuild NODE`"
+        }
+        if recurrences >= Self.recurrencesMax, reason.filter({ !$0.isNumber }) == problem {
+            return
+                "\(recurrences) copies have not ended this problem, so the other members may have it, too. Correct what the message "
+                + "names at the leader, then run `wolfscale rebuild NODE`"
+        }
+        return nil
     }
 }

@@ -1,14 +1,14 @@
 import APIModel
-import Foundation
+import ClusterCore
 import Platform
 
 /// How an administrator or the leader wants a database replaced.
-package struct RebuildOptions: Codable, Sendable, Equatable {
+struct RebuildOptions: Codable, Sendable, Equatable {
     /// The donor's `node.id`; nil leaves the choice to the agent.
     var from: String?
     var bytesPerSecondMax: Int?
     /// Nil: an administrator asked for it.
-    package var reason: String?
+    var reason: String?
     /// Whether the node need not fetch the old part of the log either.
     var replacesLog: Bool?
     /// Lets the member acknowledge the request, and recognise it when it is sent again.
@@ -26,7 +26,10 @@ struct RebuildProgress: Sendable {
     /// Why the last attempt failed.
     var failure: String?
     /// What had arrived when, for the rate of the last twenty seconds.
-    private var marks: [(at: ContinuousClock.Instant, bytes: UInt64)] = []
+    private var samples: [(at: ClusterCore.Instant, bytes: UInt64)] = []
+
+    private static let sampleInterval = Duration.seconds(1)
+    private static let rateWindow = Duration.seconds(20)
 
     init(donor: String) { self.donor = donor }
 
@@ -36,19 +39,19 @@ struct RebuildProgress: Sendable {
     }
 
     /// The total is an estimate, and often more than what arrives in the end.
-    mutating func copied(_ bytes: UInt64, at now: ContinuousClock.Instant = .now) {
+    mutating func copied(_ bytes: UInt64, at now: ClusterCore.Instant) {
         copiedBytes = bytes
-        if marks.last.map({ now - $0.at >= .seconds(1) }) ?? true { marks.append((now, bytes)) }
-        while marks.count > 2, now - marks[1].at >= .seconds(20) { marks.removeFirst() }
+        if samples.last.map({ now - $0.at >= Self.sampleInterval }) ?? true { samples.append((now, bytes)) }
+        while samples.count > 2, now - samples[1].at >= Self.rateWindow { samples.removeFirst() }
     }
 
-    private func bytesPerSecond(at now: ContinuousClock.Instant) -> UInt64 {
-        guard let first = marks.first, now - first.at >= .seconds(1) else { return 0 }
+    private func bytesPerSecond(at now: ClusterCore.Instant) -> UInt64 {
+        guard let first = samples.first, now - first.at >= Self.sampleInterval else { return 0 }
         let seconds = (now - first.at) / .seconds(1)
         return UInt64(Double(copiedBytes - first.bytes) / seconds)
     }
 
-    func record(at now: ContinuousClock.Instant = .now) -> RebuildRecord {
+    func record(at now: ClusterCore.Instant) -> RebuildRecord {
         let left = totalBytes > copiedBytes ? totalBytes - copiedBytes : 0
         let rate = bytesPerSecond(at: now)
         return RebuildRecord(

@@ -7,7 +7,7 @@ import Replication
 
 /// The keys with which this member and the others can read backups.
 @NodeLoop
-package final class MemberKeys: NodeComponent {
+package final class BackupKeyTracker: NodeComponent {
     package let environment: NodeEnvironment
     package var ring: KeyRing
     /// The last report of each member that makes backups. It is kept while that member restarts.
@@ -29,11 +29,9 @@ package final class MemberKeys: NodeComponent {
     }
 
     /// Reads the files again if the one for backups was unreadable.
-    func retry() async throws {
+    func reloadIfUnreadable() async throws {
         guard (try? ring.backupKeys()) == nil else { return }
-        ring = try await BlockingThread.run("keys") { [configuration = environment.configuration] in
-            KeyRing(configuration)
-        }
+        ring = try await BlockingThread.run("keys") { [configuration] in KeyRing(configuration) }
     }
 
     var policy: BackupKeyPolicy {
@@ -52,7 +50,7 @@ package final class MemberKeys: NodeComponent {
     /// - Parameter current: The id of the key that encrypts new backups.
     func warnings(current: String?) -> [String] {
         var all = policy.others.compactMapValues { $0 }
-        all[environment.identity.nodeID] = ownIDs
+        all[identity.nodeID] = ownIDs
         let wanted = Set(([current] + all.values.map(\.first)).compactMap(\.self))
         return wanted.sorted().compactMap { key in
             let lacking = all.filter { !$0.value.contains(key) }.keys.sorted()

@@ -5,7 +5,7 @@ import Testing
 
 @testable import Backups
 
-@Suite struct BucketKeysTests {
+@Suite struct S3CredentialProviderTests {
     /// Gives `body` a credentials file with this text.
     private func withFile(_ text: String, _ body: (String) throws -> Void) throws {
         let path = FileManager.default.temporaryDirectory.path + "/wolfscale-credentials-\(UUID().uuidString)"
@@ -17,31 +17,31 @@ import Testing
     @Test func comeFromTheEnvironmentOrFromAFile() throws {
         let text = "[default]\naws_access_key_id = A\naws_secret_access_key=B=\n[other]\naws_access_key_id = C\n"
         try withFile(text) { path in
-            let keys = try BucketKeys([:], file: path)
-            #expect(try keys.current() == BucketKey(id: "A", secret: "B="))
+            let keys = try S3CredentialProvider([:], file: path)
+            #expect(try keys.current() == S3Credentials(id: "A", secret: "B="))
             let given = ["AWS_ACCESS_KEY_ID": "D", "AWS_SECRET_ACCESS_KEY": "E", "AWS_SESSION_TOKEN": "F"]
-            #expect(try BucketKeys(given, file: path).current() == BucketKey(id: "D", secret: "E", token: "F"))
-            #expect(throws: BackupError.self) { try BucketKeys(["AWS_PROFILE": "other"], file: path) }
-            #expect(throws: BackupError.self) { try BucketKeys([:], file: path + "-missing") }
+            #expect(try S3CredentialProvider(given, file: path).current() == S3Credentials(id: "D", secret: "E", token: "F"))
+            #expect(throws: BackupError.self) { try S3CredentialProvider(["AWS_PROFILE": "other"], file: path) }
+            #expect(throws: BackupError.self) { try S3CredentialProvider([:], file: path + "-missing") }
             // Somebody has replaced the key.
             try "aws_access_key_id = G\naws_secret_access_key = H".write(
                 toFile: path, atomically: true, encoding: .utf8)
-            #expect(try keys.current() == BucketKey(id: "G", secret: "H"))
+            #expect(try keys.current() == S3Credentials(id: "G", secret: "H"))
         }
     }
 
     @Test func comeFromAProgram() throws {
         let answer = #"{"Version": 1, "AccessKeyId": "A", "SecretAccessKey": "B", "SessionToken": "C"}"#
         try withFile("credential_process = echo 'a warning' >&2; echo '\(answer)'") { path in
-            let key = try BucketKeys([:], file: path).current()
-            #expect(key == BucketKey(id: "A", secret: "B", token: "C"))
+            let key = try S3CredentialProvider([:], file: path).current()
+            #expect(key == S3Credentials(id: "A", secret: "B", token: "C"))
         }
         try withFile("credential_process = echo no profile; exit 3") { path in
-            let refusal = #expect(throws: BackupError.self) { try BucketKeys([:], file: path).current() }
+            let refusal = #expect(throws: BackupError.self) { try S3CredentialProvider([:], file: path).current() }
             #expect(refusal?.description.contains("exit code 3: no profile") == true)
         }
         try withFile("credential_source = Environment") { path in
-            #expect(throws: BackupError.self) { try BucketKeys([:], file: path) }
+            #expect(throws: BackupError.self) { try S3CredentialProvider([:], file: path) }
         }
     }
 
@@ -69,13 +69,13 @@ import Testing
             let variables = endpoint.merging(["AWS_WEB_IDENTITY_TOKEN_FILE": token, "AWS_ROLE_ARN": "arn:role/b"]) {
                 $1
             }
-            let keys = try BucketKeys(variables, file: token + "-missing")
-            #expect(try keys.current() == BucketKey(id: "good1", secret: "S", token: "T"))
+            let keys = try S3CredentialProvider(variables, file: token + "-missing")
+            #expect(try keys.current() == S3Credentials(id: "good1", secret: "S", token: "T"))
             try "good2".write(toFile: token, atomically: true, encoding: .utf8)
             #expect(try keys.current().id == "good2", "the credentials expire soon, and the token was replaced")
             try "old".write(toFile: token, atomically: true, encoding: .utf8)
             try withFile("web_identity_token_file = \(token)\nrole_arn = arn:role/b") { file in
-                let refusal = #expect(throws: BackupError.self) { try BucketKeys(endpoint, file: file).current() }
+                let refusal = #expect(throws: BackupError.self) { try S3CredentialProvider(endpoint, file: file).current() }
                 #expect(refusal?.description.contains("ExpiredTokenException") == true)
             }
         }
@@ -100,16 +100,16 @@ import Testing
         }
         let environment = ["AWS_EC2_METADATA_SERVICE_ENDPOINT": server.address]
         try withFile("[default]\ncredential_source = Ec2InstanceMetadata\n") { path in
-            let keys = try BucketKeys(environment, file: path)
-            for _ in 0..<2 { #expect(try keys.current() == BucketKey(id: "K1", secret: "S", token: "T")) }
+            let keys = try S3CredentialProvider(environment, file: path)
+            for _ in 0..<2 { #expect(try keys.current() == S3Credentials(id: "K1", secret: "S", token: "T")) }
 
             lent.withLock { $0.seconds = 200 }
-            let brief = try BucketKeys(environment, file: path)
+            let brief = try S3CredentialProvider(environment, file: path)
             #expect(try brief.current().id == "K2")
             #expect(try brief.current().id == "K3", "it ends soon")
             lent.withLock { $0.works = false }
             #expect(try brief.current().id == "K3", "it is good for another three minutes")
-            let refusal = #expect(throws: BackupError.self) { try BucketKeys(environment, file: path).current() }
+            let refusal = #expect(throws: BackupError.self) { try S3CredentialProvider(environment, file: path).current() }
             #expect(refusal?.description.contains("answers 500") == true)
         }
     }

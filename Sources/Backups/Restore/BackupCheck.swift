@@ -2,7 +2,6 @@ import ClusterCore
 import Config
 import DataTransfer
 import Foundation
-import Glibc
 import Logging
 import MariaDBClient
 import Platform
@@ -10,10 +9,10 @@ import Platform
 /// Shows that the newest backup can be restored: by restoring it, starting a server on it, and checking every table. Some tables are
 /// compared with this host's database, as of the same transaction.
 package struct BackupCheck {
-    package let catalog: BackupCatalog
-    package let server: ScratchServer
-    package let configuration: Configuration
-    package let logger: Logger
+    let catalog: BackupCatalog
+    let server: ScratchServer
+    let configuration: Configuration
+    let logger: Logger
 
     package init(catalog: BackupCatalog, server: ScratchServer, configuration: Configuration, logger: Logger) {
         self.catalog = catalog
@@ -29,24 +28,25 @@ package struct BackupCheck {
         package var compared: Int
     }
 
-    package func run(_ say: @escaping (String) -> Void) async throws -> Result {
+    package func run(_ progress: @escaping (String) -> Void) async throws -> Result {
         let begun = Date()
-        var (point, sample) = (try RestorePoint.find(.latest, in: catalog), LiveSample?.none)
+        var (point, sample) = (try RestorePoint.find(.latest, in: catalog), LiveTableChecksums?.none)
         do {
-            if let taken = try await LiveSample.take(configuration) {
-                point = try await RestoredBackup(catalog: catalog, target: .gtid(taken.gtid)).point(configuration, say)
+            if let taken = try await LiveTableChecksums.take(configuration) {
+                point = try await RestoredBackup(catalog: catalog, target: .gtid(taken.gtid)).point(
+                    configuration, progress)
                 sample = taken
             }
-        } catch { say("the rows are not compared with this host's: \(error)") }
+        } catch { progress("the rows are not compared with this host's: \(error)") }
         let inventory = try catalog.inventory()
         if let (id, reason) = inventory.unusable.first(where: { $0.key > point.copy.id }) {
             throw CommandFailure("the backup \(id) cannot be restored: \(reason). Make a new one: wolfscale backup now")
         }
         let session = try await ScratchRestore(
             catalog: catalog, server: server, serverOptions: configuration.database.serverOptions, logger: logger
-        ).run(to: point, say)
+        ).run(to: point, progress)
         defer { session.close() }
-        say("checking the tables")
+        progress("checking the tables")
         let tables = try session.query(
             """
             SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE = 'BASE TABLE' \
@@ -54,7 +54,7 @@ package struct BackupCheck {
             """
         ).rows
         for table in tables {
-            let name = SQLSession.quoted(table[0] ?? "") + "." + SQLSession.quoted(table[1] ?? "")
+            let name = TableName(schema: table[0] ?? "", name: table[1] ?? "").quoted
             let answer = try session.query("CHECK TABLE \(name)").rows.last ?? []
             guard answer.count > 3, answer[2] != "error", answer[3] == "OK" || answer[2] == "note" else {
                 throw CommandFailure(
@@ -67,8 +67,8 @@ package struct BackupCheck {
                 "the table \(table) has other rows in the backup than at this host, as of \(point.gtid.map { "\($0)" } ?? "then"). Run "
                     + "`wolfscale verify`, which finds the member that is wrong")
         }
-        do { try catalog.put(BackupProof(at: begun, copy: point.copy.id, node: configuration.node.id)) } catch {
-            say("the date of this check is not noted: \(error)")
+        do { try catalog.put(TrialRestoreRecord(at: begun, copy: point.copy.id, node: configuration.node.id)) } catch {
+            progress("the date of this check could not be stored: \(error)")
         }
         return Result(
             tables: tables.count, position: try session.query("SELECT @@gtid_binlog_pos").scalar ?? "",
@@ -77,7 +77,7 @@ package struct BackupCheck {
 }
 
 /// Some tables of this host's database as of one transaction, to compare a restored backup with.
-struct LiveSample {
+struct LiveTableChecksums {
     let gtid: GTID
     let tables: [ComparedTable]
     /// Of each table, the number of its rows and their checksum.
@@ -86,7 +86,7 @@ struct LiveSample {
     private static let count = 5
 
     /// - Returns: nil where the agent does not run the database, or it has written nothing yet.
-    static func take(_ configuration: Configuration) async throws -> LiveSample? {
+    static func take(_ configuration: Configuration) async throws -> LiveTableChecksums? {
         let paths = ServerPaths(dataDirectory: configuration.node.dataDirectory)
         guard configuration.database.managed, FileManager.default.fileExists(atPath: paths.socket) else { return nil }
         let snapshot = try await RowSnapshot(try RestoredServer(paths: paths).login())
@@ -94,7 +94,7 @@ struct LiveSample {
         guard let gtid = snapshot.position[0] else { return nil }
         return try await snapshot.read { session throws(SQLError) in
             let tables = Array(try ComparedTable.find(needsKey: false, session).tables.shuffled().prefix(count))
-            return LiveSample(gtid: gtid, tables: tables, sums: try Self.sums(of: tables, session))
+            return LiveTableChecksums(gtid: gtid, tables: tables, sums: try Self.sums(of: tables, session))
         }
     }
 

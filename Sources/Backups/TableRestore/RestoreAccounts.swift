@@ -1,7 +1,6 @@
 import APIModel
 import Foundation
 import MariaDBClient
-import MariaDBServer
 import Reconciler
 
 extension JobDatabase {
@@ -10,8 +9,8 @@ extension JobDatabase {
 
     /// Makes an account that restores tables through any member's proxy. Unlike the agent's own, it cannot write to a server that no
     /// longer leads.
-    package func makeRestoreAccount(_ request: RestoreAccountRequest) async throws(AdministrationError)
-        -> RestoreAccount
+    package func makeRestoreAccount(_ request: RestoreAccountRequest, at date: Date = Date())
+        async throws(AdministrationError) -> RestoreAccount
     {
         guard request.isValid else {
             throw .invalid(reason: "The field 'password_hash' must be what MariaDB's function PASSWORD gives.")
@@ -19,7 +18,7 @@ extension JobDatabase {
         guard isPrimary, let runner else {
             throw .unavailable(reason: "the leader's database takes no writes now", retryAfterSeconds: 2)
         }
-        let now = Int(Date().timeIntervalSince1970)
+        let now = Int(date.timeIntervalSince1970)
         let user = Self.restoreUser + "\(now)_\(UInt16.random(in: 0 ... .max))"
         do throws(SQLError) {
             try await runner.run(deadline: .seconds(60)) { session throws(SQLError) in
@@ -28,13 +27,11 @@ extension JobDatabase {
                 // Plugins that check passwords refuse a hash otherwise.
                 try session.query("SET @strict = @@GLOBAL.strict_password_validation")
                 try session.query("SET GLOBAL strict_password_validation = OFF")
-                let made: Result<Void, SQLError>
-                do throws(SQLError) {
+                let made = Result { () throws(SQLError) in
                     try session.query("CREATE USER \(name) IDENTIFIED BY PASSWORD '\(request.passwordHash)'")
-                    made = .success(())
-                } catch { made = .failure(error) }
+                }
                 try session.query("SET GLOBAL strict_password_validation = @strict")
-                try made.get()
+                _ = try made.get()
                 try session.query("GRANT ALL PRIVILEGES ON *.* TO \(name)")
                 try session.query("REVOKE SUPER, READ_ONLY ADMIN ON *.* FROM \(name)")
             }

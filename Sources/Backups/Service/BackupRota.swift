@@ -1,3 +1,4 @@
+import Reconciler
 import APIModel
 import ClusterCore
 import Config
@@ -11,45 +12,50 @@ import Replication
 package final class BackupRota: NodeComponent {
     package let environment: NodeEnvironment
     /// Nil without a database or a destination.
-    package weak var own: Backups?
+    package weak var own: BackupService?
     /// As the leader.
     private var chosen: NodeNumber?
-    private var keeperSeen = ContinuousClock.now
+    private var assigneeSeenAt: ClusterCore.Instant
     /// An administrator's, until there is another copy than the one that was the newest then.
-    private var request: (name: Int64, after: String?)?
+    private var request: (id: Int64, after: String?)?
 
-    package init(_ environment: NodeEnvironment) { self.environment = environment }
+    /// How long the assigned member may be unfit or offline before another one takes the backups.
+    private static let reassignmentDelay = Duration.seconds(60)
+    private static let statusTimeout = Duration.seconds(5)
+
+    package init(_ environment: NodeEnvironment) {
+        self.environment = environment
+        assigneeSeenAt = environment.clock.now
+    }
 
     /// The leader's choice; nil while none is known.
-    private var keeper: NodeNumber? {
+    private var assignee: NodeNumber? {
         guard let leader = cluster.leader else { return nil }
         return leader == identity.number ? chosen : cluster.recentReport(of: leader)?.backupKeeper
     }
 
-    var isOwnTurn: Bool { keeper == identity.number && !cluster.isStopping }
+    var isAssignedHere: Bool { assignee == identity.number && !cluster.isStopping }
 
     /// What the member says that makes them.
-    package var status: BackupStatus? { own?.report ?? keeper.flatMap { cluster.recentReport(of: $0)?.backup } }
+    package var status: BackupStatus? { own?.report ?? assignee.flatMap { cluster.recentReport(of: $0)?.backup } }
 
     /// What can be restored is still true while that member is away.
     package private(set) var lastKnown: BackupStatus?
 
     /// Those that administrators wait for, at any member.
     var requests: Set<Int64> {
-        Set(
-            (cluster.reports.keys.map { cluster.recentReport(of: $0)?.backupAskedMs } + [request?.name]).compactMap {
-                $0
-            })
+        let others = cluster.reports.keys.map { cluster.recentReport(of: $0)?.backupAskedMs }
+        return Set((others + [request?.id]).compactMap(\.self))
     }
 
     package func fill(_ report: inout PeerReport) {
-        (report.canMakeBackups, report.backup) = (own?.isAble ?? false, own?.report)
+        (report.canMakeBackups, report.backup) = (own?.database.isFitForBackup ?? false, own?.report)
         report.backupKeys = own?.keys.ownIDs
-        (report.backupKeeper, report.backupAskedMs) = (chosen, request?.name)
+        (report.backupKeeper, report.backupAskedMs) = (chosen, request?.id)
     }
 
     package func runPeriodicTasks() {
-        own?.keys.update()
+        own?.reconcile()
         lastKnown = status ?? lastKnown
         lastKnown?.copyingMB = nil
         lastKnown?.waiting = nil
@@ -57,17 +63,15 @@ package final class BackupRota: NodeComponent {
         guard cluster.isLeader else { return chosen = nil }
         var candidates = cluster.reports.keys.compactMap { number -> BackupAssignment.Candidate? in
             guard let report = cluster.recentReport(of: number), report.canMakeBackups == true else { return nil }
-            return BackupAssignment.Candidate(
-                number: number, isPrimary: report.database == .primary, hasKey: hasKey(report.backupKeys))
+            return .init(number: number, isPrimary: report.database == .primary, hasKey: hasKey(report.backupKeys))
         }
-        if own?.isAble == true {
-            candidates.append(
-                BackupAssignment.Candidate(number: identity.number, isPrimary: true, hasKey: hasKey(own?.keys.ownIDs)))
+        if own?.database.isFitForBackup == true {
+            candidates.append(.init(number: identity.number, isPrimary: true, hasKey: hasKey(own?.keys.ownIDs)))
         }
         // A new leader finds out who is at it.
         let current = chosen ?? cluster.reports.keys.first { cluster.recentReport(of: $0)?.backup != nil }
-        if current == nil || candidates.contains(where: { $0.number == current }) { keeperSeen = .now }
-        let isLost = ContinuousClock.now - keeperSeen > .seconds(60)
+        if current == nil || candidates.contains(where: { $0.number == current }) { assigneeSeenAt = clock.now }
+        let isLost = clock.now - assigneeSeenAt > Self.reassignmentDelay
         chosen = BackupAssignment.choose(candidates, current: isLost ? nil : current)
     }
 
@@ -79,16 +83,13 @@ package final class BackupRota: NodeComponent {
             throw .refused(reason: "there is no backup.destination in this node's configuration")
         }
         // The turn may just be going to another member, which has to say so first.
-        let deadline = ContinuousClock.now + .seconds(5)
-        while status == nil, ContinuousClock.now < deadline {
-            do { try await Task.sleep(for: .milliseconds(50)) } catch { break }
-        }
-        guard keeper != nil, let status else {
+        _ = try? await clock.wait(upTo: Self.statusTimeout) { status != nil }
+        guard assignee != nil, let status else {
             throw .unavailable(reason: "no member can make a backup now; see `wolfscale members`", retryAfterSeconds: 5)
         }
         // With the log behind it, the one that is being made has this moment, too.
         guard status.copyingMB == nil else { return status }
-        request = (Int64(Date().timeIntervalSince1970 * 1_000), status.lastCopy)
+        request = (Int64(clock.date.timeIntervalSince1970 * 1_000), status.lastCopy)
         peers.sendReport()
         return status
     }
