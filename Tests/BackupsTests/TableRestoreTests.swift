@@ -1,3 +1,4 @@
+import Probes
 import ClusterCore
 import Foundation
 import Testing
@@ -51,16 +52,19 @@ import Testing
         #expect(chains.map(\.end) == [LSN(20), LSN(50), LSN(44)])
     }
 
-    @Test func aBackupIsTriedWeekly() {
+    @Test func aBackupIsTriedWeekly() throws {
         let now = Date(timeIntervalSince1970: 10_000_000)
         func isDue(_ proven: Double?, _ copied: Double, days: Int = 7) -> Bool {
             TrialRestore.isDue(
                 everyDays: days, lastSuccess: proven.map { now.addingTimeInterval(-$0 * 86_400) },
-                copied: now.addingTimeInterval(-copied * 86_400), now: now)
+                firstBackup: now.addingTimeInterval(-copied * 86_400), now: now)
         }
         #expect(isDue(nil, 0.5) && !isDue(nil, 0.01) && !isDue(nil, 1, days: 0))
         #expect(isDue(7.1, 0.01) && !isDue(6.9, 1))
-        #expect(DiskSpace(availableBytes: 200, totalBytes: 400).fitsSecondDatabase(ofBytes: 100))
-        #expect(!DiskSpace(availableBytes: 180, totalBytes: 400).fitsSecondDatabase(ofBytes: 100))
+        var disk = try DiskSpace(of: ".")
+        (disk.availableBytes, disk.totalBytes) = (200, 400)
+        #expect(disk.fitsSecondDatabase(ofBytes: 100))
+        disk.availableBytes = 180
+        #expect(!disk.fitsSecondDatabase(ofBytes: 100))
     }
 }

@@ -6,8 +6,8 @@ import Logging
 import MariaDBClient
 import Platform
 
-/// Shows that the newest backup can be restored: by restoring it, starting a server on it, and checking every table. Some tables are
-/// compared with this host's database, as of the same transaction.
+/// Proves that the newest backup is restorable: restores it into a scratch server and checks every table. A sample of
+/// tables is compared with the live database at the same transaction.
 package struct BackupCheck {
     let catalog: BackupCatalog
     let server: ScratchServer
@@ -24,7 +24,7 @@ package struct BackupCheck {
     package struct Result: Encodable {
         package var tables: Int
         package var position: String
-        /// Those that were compared.
+        /// The number of tables that were compared with the live database.
         package var compared: Int
     }
 
@@ -76,16 +76,16 @@ package struct BackupCheck {
     }
 }
 
-/// Some tables of this host's database as of one transaction, to compare a restored backup with.
+/// The checksums of a random sample of live tables at one transaction, for comparison with a restored backup.
 struct LiveTableChecksums {
     let gtid: GTID
     let tables: [ComparedTable]
-    /// Of each table, the number of its rows and their checksum.
+    /// The row count and checksum of each table.
     private let sums: [[String?]]
 
     private static let count = 5
 
-    /// - Returns: nil where the agent does not run the database, or it has written nothing yet.
+    /// Returns nil if the agent does not manage the database, or the database has no transactions yet.
     static func take(_ configuration: Configuration) async throws -> LiveTableChecksums? {
         let paths = ServerPaths(dataDirectory: configuration.node.dataDirectory)
         guard configuration.database.managed, FileManager.default.fileExists(atPath: paths.socket) else { return nil }
@@ -102,9 +102,9 @@ struct LiveTableChecksums {
         try tables.map { table throws(SQLError) in try session.query(table.wholeChecksum).rows.first ?? [] }
     }
 
-    /// - Returns: the first table that has other rows at the restored server.
+    /// The first table whose rows differ on the restored server.
     func difference(_ restored: SQLSession) throws(SQLError) -> String? {
-        // As for the snapshot.
+        // The checksums need the same session settings as the live snapshot had.
         try restored.query("SET SESSION time_zone = '+00:00', sql_mode = ''")
         let found = try Self.sums(of: tables, restored)
         return zip(tables, zip(sums, found)).first { $0.1.0 != $0.1.1 }?.0.description

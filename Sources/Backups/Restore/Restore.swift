@@ -11,8 +11,8 @@ import ReplicatedLog
 import Replication
 import WANLink
 
-/// Makes the data directory of a new cluster's first node from a backup: a copy of the data, and a log that continues to the target.
-/// The node's database applies that log when the agent starts.
+/// Creates the data directory of a new cluster's first node from a base backup and the archived log up to the target.
+/// The database applies that log when the agent starts.
 package struct Restore {
     let catalog: BackupCatalog
     let configuration: Configuration
@@ -29,10 +29,10 @@ package struct Restore {
         self.progress = progress
     }
 
-    /// - Parameter runsEvents: False for a server that is only looked at.
+    /// - Parameter runsEvents: Whether scheduled events are enabled again; false for a server that is only inspected.
     package func run(to point: RestorePoint, runsEvents: Bool = false) throws {
         let paths = ServerPaths(dataDirectory: configuration.node.dataDirectory)
-        // The log gets its name last: until then no agent can start on what is there.
+        // The log directory is renamed into place last, so that no agent can start on an incomplete restore.
         let log = paths.dataDirectory + "/wal.restoring"
         let wasInterrupted = FileManager.default.fileExists(atPath: log) && CopyReceiver.isUnused(paths.data)
         for path in (wasInterrupted ? [] : [paths.data]) + [paths.dataDirectory + "/wal/metadata"]
@@ -68,7 +68,7 @@ package struct Restore {
         let advice =
             "After the start, list them with SHOW EVENTS, and switch on each that should run: ALTER EVENT … ENABLE"
         let disabled: [String]?
-        // The data matters more than this.
+        // An unreadable list of events must not prevent restoring the data.
         do { disabled = try catalog.disabledEvents().names(at: point.end, era: point.copy.era) } catch {
             return logger.warning(
                 "scheduled events may stay off, because their list cannot be read: \(error). \(advice)")
@@ -123,7 +123,7 @@ package struct Restore {
                 last = kept.last
             }
         }
-        // Writes what is left.
+        // Closing the log flushes the queued batches.
         log.close()
         if let failure = log.failure { throw failure }
         guard log.durable == point.end else {
@@ -133,9 +133,9 @@ package struct Restore {
 }
 
 extension Batch {
-    /// As the log of another cluster has it: without what comes after `end`, and without the old cluster's members.
+    /// This batch for the new cluster's log: truncated after `end`, and with the new membership in place of the old.
     fileprivate func restored(through end: LSN, _ membership: Membership) throws -> Batch {
-        // Not a no-op: that would end a large transaction in whose middle it stands.
+        // A membership entry is not replaced with a no-op, which would abort a fragmented transaction around it.
         if kind == .membership {
             return try Batch.encode(
                 [Entry(membership: membership)], first: first, term: term, codec: .none, appendedMs: header.appendedMs)

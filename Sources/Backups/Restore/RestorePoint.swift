@@ -4,7 +4,7 @@ import NIOCore
 import Platform
 import ReplicatedLog
 
-/// The copy to begin with, and the log from there to the target.
+/// The base backup that a restore starts from, and the archived log from there to the target.
 package struct RestorePoint {
     package let copy: BackupRecord
     /// The last entry that is restored.
@@ -15,14 +15,14 @@ package struct RestorePoint {
     package let gtid: GTID?
     let pieces: [LogPiece]
 
-    /// What the backups do not have.
+    /// The backups do not cover the requested time or transaction.
     struct NotRestorable: Error, CustomStringConvertible {
-        /// It may be stored soon.
+        /// Whether the target may be newer than the archived log, so that waiting can help.
         var isNewer = false
         var description: String
     }
 
-    /// Finds the newest copy that holds nothing beyond the target, and the target's place in the log.
+    /// Finds the newest base backup that holds nothing beyond the target, and the target's position in the log.
     package static func find(_ target: RestoreTarget, in catalog: BackupCatalog) throws -> RestorePoint {
         let inventory = try catalog.inventory()
         let intervals = try RestorableInterval.all(inventory, in: catalog)
@@ -34,7 +34,7 @@ package struct RestorePoint {
         case .latestAvailable: return try point(after: copy, newest.chain, catalog) { _ in true }
         case .latest:
             let point = try point(after: copy, newest.chain, catalog) { _ in true }
-            // Throws if the inventory skipped it as unreadable.
+            // Reading the end marker again throws if the inventory skipped it as unreadable.
             if inventory.storedEnd == nil { _ = try catalog.storedEnd() }
             guard let stored = inventory.newestEntry, stored > (copy.era, point.end) else { return point }
             throw NotRestorable(
@@ -77,9 +77,9 @@ package struct RestorePoint {
         )
     }
 
-    // MARK: The place in the log
+    // MARK: Finding the target in the archived log
 
-    /// The end of the last batch that `belongs`. The log before it belongs, too.
+    /// The restore point after the last batch that satisfies `belongs`, which must also hold for all earlier batches.
     private static func point(
         after copy: BackupRecord, _ chain: BackupChain, _ catalog: BackupCatalog, _ belongs: (Batch) -> Bool
     ) throws -> RestorePoint {
@@ -113,11 +113,11 @@ package struct RestorePoint {
         if copy.endState.position[gtid.domain] == gtid {
             return RestorePoint(copy: copy, end: copy.end, time: copy.endTime, gtid: gtid, pieces: pieces)
         }
-        // What the copy held at its end cannot be taken out of it.
+        // Transactions that the base backup may already contain cannot be undone.
         if copy.endState.position.covers(gtid) { return nil }
         for piece in pieces where piece.last > copy.end {
             for batch in try catalog.batches(piece) where batch.last > copy.end {
-                // A large transaction counts with its last fragment.
+                // A fragmented transaction commits with its last fragment.
                 guard batch.kind == .transactions || batch.kind == .fragmentLast else { continue }
                 let entries = (0..<batch.count).map { batch.first + $0 }
                 if let lsn = entries.first(where: { batch.gtid(at: $0) == gtid }) {
@@ -130,7 +130,7 @@ package struct RestorePoint {
 }
 
 extension BackupCatalog {
-    /// Follows a message about missing objects.
+    /// Advice to append to an error about missing backup objects.
     package var recoveryHint: String {
         store.store is S3Store ? ". In a versioned bucket, --include-deleted also finds objects that were deleted" : ""
     }
@@ -149,10 +149,10 @@ extension BackupCatalog {
     }
 }
 
-/// Moments that can be restored, without a gap. `backup list`, the status, the metrics and `restore` all mean this one.
+/// A time range in which every moment can be restored. `backup list`, the status, the metrics and `restore` all use it.
 package struct RestorableInterval: Sendable {
     package let chain: BackupChain
-    /// Both in whole seconds.
+    /// The start of the interval. Both bounds are whole seconds.
     package let since: Date
     package let until: Date
 
@@ -161,7 +161,7 @@ package struct RestorableInterval: Sendable {
 
     func contains(_ time: Date) -> Bool { since <= time && time <= until }
 
-    /// As what is in the destination shows it; the oldest first.
+    /// The restorable intervals of a backup destination, the oldest first.
     package static func all(_ inventory: BackupInventory, in catalog: BackupCatalog) throws -> [RestorableInterval] {
         try inventory.chains.map { chain in
             var until = chain.copies[0].sinceTime
@@ -181,6 +181,6 @@ package struct RestorableInterval: Sendable {
 }
 
 extension Batch {
-    /// When the leader wrote it.
+    /// When the leader appended this batch.
     var time: Date? { header.appendedMs.map { Date(timeIntervalSince1970: Double($0) / 1_000) } }
 }

@@ -3,15 +3,15 @@ import Config
 import Foundation
 import Platform
 
-/// Up to where a backup is restored.
+/// The point up to which a backup is restored.
 package enum RestoreTarget: Sendable, Equatable {
     /// The end of the stored log. It is an error if a part of the log is missing.
     case latest
     /// The last entry that can be restored, even if later ones were stored once.
     case latestAvailable
-    /// Everything that was written by then, by the leader's clock.
+    /// Restores everything that was written by this time, by the leader's clock.
     case time(Date)
-    /// This transaction is the last one.
+    /// Restores through this transaction.
     case gtid(GTID)
 
     package init(to: String?, gtid: String?) throws(CommandFailure) {
@@ -26,7 +26,7 @@ package enum RestoreTarget: Sendable, Equatable {
     }
 }
 
-/// A moment as people write it.
+/// Parses and formats the times that administrators give to the restore commands.
 package enum Moment {
     /// - Parameter text: `14:05` today, `2026-12-17 14:05` by this host's clock, or `2026-12-17T14:05:00Z`. Seconds may be left out.
     package static func read(_ text: String, option: String = "--to", now: Date = Date(), zone: TimeZone = .current)
@@ -51,12 +51,12 @@ package enum Moment {
         else { throw CommandFailure("there is no \(text) in the time zone \(zone.identifier)") }
         guard time <= now else {
             throw CommandFailure(
-                "\(show(time, zone: zone)) is still to come; for another day, write \"2026-12-17 14:05\"")
+                "\(show(time, zone: zone)) is in the future; for another day, write \"2026-12-17 14:05\"")
         }
         return time
     }
 
-    /// `2026-12-17 14:05:00 CET (13:05:00Z)`
+    /// Formats a time in the local zone and in UTC: `2026-12-17 14:05:00 CET (2026-12-17T13:05:00Z)`.
     package static func show(_ time: Date, zone: TimeZone = .current) -> String {
         let utc = time.formatted(.iso8601)
         if zone.secondsFromGMT(for: time) == 0 { return utc }
@@ -68,7 +68,7 @@ package enum Moment {
     }
 }
 
-/// Where old rows come from, and as of when.
+/// The backups to restore from, and the point to restore to.
 package struct RestoredBackup {
     package let catalog: BackupCatalog
     package let target: RestoreTarget
@@ -80,7 +80,7 @@ package struct RestoredBackup {
 
     private static let archivingTimeout = Duration.seconds(30)
 
-    /// The last writes may just be on their way into the backups.
+    /// Finds the restore point. Waits for log archiving if the target is too recent to be archived yet.
     package func point(_ configuration: Configuration, _ progress: (String) -> Void) async throws -> RestorePoint {
         let interval = Duration.seconds(configuration.backup.logIntervalSeconds)
         let deadline = ContinuousClock.now + interval + Self.archivingTimeout

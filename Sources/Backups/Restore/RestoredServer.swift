@@ -6,7 +6,7 @@ import MariaDBClient
 import MariaDBServer
 import Platform
 
-/// The server of a node that was made from a backup.
+/// Connects to the server of a node that was restored from a backup.
 package struct RestoredServer {
     let paths: ServerPaths
 
@@ -18,11 +18,10 @@ package struct RestoredServer {
             connectTimeout: .seconds(2))
     }
 
-    /// Waits until it has applied everything: then it takes writes.
+    /// Waits until the server has applied the whole log, which it shows by becoming writable.
     ///
-    /// - Parameters:
-    ///   - check: Throws when waiting is of no use.
-    ///   - progress: Is told where the server is, now and then.
+    /// - Parameter check: Throws to stop waiting.
+    /// - Parameter progress: Called periodically with the server's GTID position.
     package func whenComplete(
         check: () throws -> Void = {}, _ progress: (String) -> Void = { _ in }
     ) async throws -> SQLSession {
@@ -45,7 +44,7 @@ package struct RestoredServer {
     }
 }
 
-/// Makes a server in a folder of its own that has the data as they were at some moment.
+/// Restores a backup to a point in time on a temporary server.
 package struct ScratchRestore {
     let catalog: BackupCatalog
     let server: ScratchServer
@@ -59,10 +58,10 @@ package struct ScratchRestore {
         self.logger = logger
     }
 
-    /// For applying the log; more means that it cannot be applied.
+    /// How long the scratch server may take to apply the log before the restore fails.
     private static let applyTimeout = Duration.seconds(24 * 3_600)
 
-    /// - Returns: a session there.
+    /// Returns a session on the restored server once it has applied the log.
     package func run(to point: RestorePoint, _ progress: @escaping (String) -> Void) async throws -> SQLSession {
         let configuration = try Configuration.scratch(server.folder, serverOptions)
         progress("unpacking the copy \(point.copy.id)")
@@ -90,7 +89,7 @@ package struct ScratchRestore {
 }
 
 extension Configuration {
-    /// As a file has them, for a node that only this machine can reach.
+    /// The settings for the configuration file of a scratch node.
     fileprivate var scratchValues: [String: SettingValue] {
         [
             "node.id": .text(node.id), "node.bind_address": .text(node.bindAddress),
@@ -102,7 +101,7 @@ extension Configuration {
         ]
     }
 
-    /// A node that nobody else can reach.
+    /// The configuration of a temporary node that listens on loopback only.
     package static func scratch(_ directory: String?, _ serverOptions: [String]) throws -> Configuration {
         guard let directory else { throw CommandFailure("--inspect needs --data-dir DIRECTORY, an empty one") }
         var configuration = Configuration()
@@ -119,7 +118,7 @@ extension Configuration {
     }
 }
 
-/// The options of a server that runs for a while beside the host's own one: what its data needs, and not its memory.
+/// Derives a scratch server's options from the live server's: it keeps what the data needs, but uses less memory.
 package enum ScratchOptions {
     private static let leftOut = ["innodb_buffer_pool", "large_pages", "memlock", "event_scheduler"]
     private static let poolBytes: ClosedRange<UInt64> = 128 << 20...4 << 30
@@ -130,7 +129,7 @@ package enum ScratchOptions {
             return !leftOut.contains { name.hasPrefix($0) || name.hasPrefix("loose_" + $0) }
         }
         let pool = min(max(availableBytes / 4, poolBytes.lowerBound), poolBytes.upperBound)
-        // What the cluster does at its times must not happen to old data.
+        // Scheduled events must not modify the restored data.
         return kept + ["innodb_buffer_pool_size=\(pool >> 20)M", "event_scheduler=OFF"]
     }
 

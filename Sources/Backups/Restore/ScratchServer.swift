@@ -4,22 +4,23 @@ import MariaDBServer
 import Platform
 import Synchronization
 
-/// A node of its own in a folder of its own, for as long as a command runs. Ctrl-C, SIGTERM and a lost terminal end it, too.
+/// A temporary agent and database in their own folder. They are removed when the command ends or gets SIGINT, SIGTERM
+/// or SIGHUP.
 package final class ScratchServer: Sendable {
     let folder: String
     private let agent = Mutex<pid_t?>(nil)
     private let signals = Mutex<[any DispatchSourceSignal]>([])
-    /// What else there is to tidy up after an interruption.
+    /// The caller's additional cleanup after a signal.
     private let cleanUp = Mutex<@Sendable () -> Void>({})
     private let isInterrupted = Atomic(false)
 
-    /// - Parameter folder: Of all scratch servers of one kind. Removes what killed commands have left there.
+    /// - Parameter folder: The parent folder of scratch servers. Leftovers of killed commands are removed from it.
     package init(in folder: String) throws(CommandFailure) {
-        // The agent there may have another working directory.
+        // The path must be absolute, because the scratch agent may have another working directory.
         let folder = URL(fileURLWithPath: folder).standardizedFileURL.path
         if !FileManager.default.fileExists(atPath: folder) {
             try DurableFile.makeDirectory(folder)
-            // The agent's own trials use the folder too.
+            // The agent's user needs access too, for its scheduled trial restores.
             DurableFile.giveToOwnerOfFolder(folder)
         }
         Self.removeLeftovers(in: folder)
@@ -30,7 +31,7 @@ package final class ScratchServer: Sendable {
         try DurableFile.makeDirectory(own)
         try DurableFile.write("", to: own + Self.marker)
         self.folder = own
-        // The command may wait for a program or for the database, so it cannot clean up itself.
+        // Signals are handled on another thread, because the command may be blocked on a subprocess or a query.
         signals.withLock { signals in
             signals = [SIGINT, SIGTERM, SIGHUP].map { number in
                 signal(number, SIG_IGN)
@@ -63,7 +64,7 @@ package final class ScratchServer: Sendable {
             let agent = ServerProcess.adopt(pidFile: old + "/agent.pid", marker: old + "/wolfscale.toml")
             let database = ServerProcess.adopt(
                 pidFile: ServerPaths(dataDirectory: old).pidFile, marker: ServerPaths(dataDirectory: old).marker)
-            // The agent first: it would start the database again.
+            // The agent is killed first, or it would restart the database.
             for process in [agent, database].compactMap({ $0 }) {
                 process.signal(SIGKILL)
                 let deadline = ContinuousClock.now + .seconds(10)
@@ -75,7 +76,7 @@ package final class ScratchServer: Sendable {
         }
     }
 
-    /// Starts an agent with the configuration that lies in the folder.
+    /// Starts an agent with the configuration file in the scratch folder.
     func start() throws -> pid_t {
         try agent.withLock { agent in
             let arguments = [AgentVersion.executable, "start", "--config", folder + "/wolfscale.toml"]
@@ -86,10 +87,10 @@ package final class ScratchServer: Sendable {
         }
     }
 
-    /// Ends the agent, and its server with it, and deletes the folder.
+    /// Stops the scratch agent and its server, and deletes the folder.
     package func remove() {
         removeAll()
-        // The command notices the end of the agent, and comes here as well. Whoever tidies up ends it.
+        // After a signal, the command must wait here until the signal handler has cleaned up and exits the process.
         while isInterrupted.load(ordering: .acquiring) { sleep(1) }
     }
 
@@ -109,7 +110,7 @@ package final class ScratchServer: Sendable {
     private func deleteFolder() {
         let files = FileManager.default
         var failure: (any Error)?
-        // The command may be writing into it until it ends.
+        // Deleting is retried, because an interrupted command may still be writing into the folder.
         for _ in 0..<10 where files.fileExists(atPath: folder) {
             do { try files.removeItem(atPath: folder) } catch { failure = error }
         }

@@ -5,12 +5,12 @@ import Platform
 import ReplicatedLog
 import Replication
 
-/// The keys with which this member and the others can read backups.
+/// Tracks which backup encryption keys this member and the others have.
 @NodeLoop
 package final class BackupKeyTracker: NodeComponent {
     package let environment: NodeEnvironment
     package var ring: KeyRing
-    /// The last report of each member that makes backups. It is kept while that member restarts.
+    /// The key ids that each member last reported. They are kept while that member restarts.
     private var reported: [NodeNumber: [String]?] = [:]
 
     init(_ environment: NodeEnvironment) {
@@ -18,7 +18,7 @@ package final class BackupKeyTracker: NodeComponent {
         ring = KeyRing(environment.configuration)
     }
 
-    /// The preferred key comes first.
+    /// The ids of this member's backup keys, the preferred one first.
     var ownIDs: [String] { policy.own.map { "\($0.id)" } }
 
     func update() {
@@ -28,7 +28,7 @@ package final class BackupKeyTracker: NodeComponent {
         }
     }
 
-    /// Reads the files again if the one for backups was unreadable.
+    /// Reads the key files again if the backup key was unreadable.
     func reloadIfUnreadable() async throws {
         guard (try? ring.backupKeys()) == nil else { return }
         ring = try await BlockingThread.run("keys") { [configuration] in KeyRing(configuration) }
@@ -40,7 +40,7 @@ package final class BackupKeyTracker: NodeComponent {
         return policy
     }
 
-    /// Whether a catalog was opened with the present keys, and writes as the policy wants.
+    /// Whether a catalog was opened with the current keys, and encrypts as the key policy requires.
     func isCurrent(_ catalog: BackupCatalog) -> Bool {
         let (store, policy) = (catalog.store, policy)
         return store.keys.map(\.id) == ring.all.map(\.id) && store.writesFormat1 == policy.hasEarlierRelease

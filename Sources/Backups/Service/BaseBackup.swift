@@ -26,12 +26,13 @@ final class BaseBackup: NodeComponent {
     private var retry: StoreRetry?
     private var pruneFailure: String?
 
+    private static let backoff = Backoff(from: .seconds(60), upTo: .seconds(3_600))
     /// How long an unspooled backup waits for an unreachable destination. `mariadb-backup` waits too, and may hold a lock.
     private static let unspooledRetryLimit = Duration.seconds(300)
 
     init(_ archiver: LogArchiver) {
         self.archiver = archiver
-        job = archiver.jobs.makeJob("base backup", backoff: Backoff(from: .seconds(60), upTo: .seconds(3_600)))
+        job = archiver.jobs.makeJob("base backup", backoff: Self.backoff)
     }
 
     var environment: NodeEnvironment { archiver.environment }
@@ -44,9 +45,12 @@ final class BaseBackup: NodeComponent {
 
     /// Cancels the backup in progress and clears the failures, when this member no longer takes the backups.
     func abandon() {
+        pruneFailure = nil
+        guard job.isRunning || job.failure != nil else { return }
         job.cancel()
         job.reset()
-        pruneFailure = nil
+        // An assignment that flaps must not restart the backup each time.
+        job.postpone(by: Self.backoff.delay(afterFailures: 1))
     }
 
     /// - Parameter limit: How long a backup that is spooled to the local disk waits for an unreachable destination.

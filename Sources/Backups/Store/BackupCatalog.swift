@@ -4,11 +4,11 @@ import Cryptography
 import Foundation
 import Platform
 
-/// What lies in a store: copies of the data, and the log from the oldest of them on.
+/// The layout of a backup destination: base backups ("copies"), and the archived log from the oldest of them on.
 ///
-///     cluster             whose backups these are
+///     cluster             the cluster that owns the backups
 ///     copies/ID/000001    the stream of a copy, in parts
-///     copies/ID/record    ``BackupRecord``; a copy without it is not whole
+///     copies/ID/record    ``BackupRecord``; a copy without it is incomplete
 ///     log/ERA-FIRST-LAST  batches of the log
 ///     stored              ``StoredLogEnd``
 ///     events              ``DisabledEvents``
@@ -22,7 +22,7 @@ package struct BackupCatalog: Sendable {
     }
 
     private(set) var store: SealedStore
-    /// Nil while the destination is empty.
+    /// The cluster that owns the destination; nil while the destination is empty.
     private(set) var owner: Owner?
 
     static let ownerName = "cluster"
@@ -72,7 +72,7 @@ package struct BackupCatalog: Sendable {
         var claimed = owner ?? cluster
         if owner != nil, currentKey == nil { claimed.hasPlainObjects = true }
         store.writeKey = key
-        // The owner comes last, so that an interrupted change is repeated.
+        // The owner object is written last, so that an interrupted key change is repeated.
         for name in Self.metadataNames where try owner != nil && store.has(name) {
             if let bytes = try ifReadable({ try store.get(name) }) { try store.put(name, bytes) }
         }
@@ -80,9 +80,9 @@ package struct BackupCatalog: Sendable {
         owner = claimed
     }
 
-    // MARK: Copies
+    // MARK: Base backups
 
-    /// A copy that begins in the second of another one must not write over its parts.
+    /// An id for a new backup. One that starts in the same second as another must not overwrite its parts.
     func unusedID(at time: Date) throws -> String {
         var time = time
         while try !store.list("copies/\(BackupRecord.id(at: time))/").isEmpty { time += 1 }
@@ -92,7 +92,7 @@ package struct BackupCatalog: Sendable {
     func copy(_ id: String) -> StoredCopy { StoredCopy(store: store, folder: "copies/\(id)/") }
 
     func finish(_ record: BackupRecord, retry: StoreRetry = StoreRetry(for: .zero)) throws {
-        // Somebody may have deleted what was not finished yet.
+        // Somebody may have deleted parts of the backup while it was unfinished.
         let parts = try retry.run { try store.list("copies/\(record.id)/").count }
         guard parts == record.parts else {
             throw BackupError("the copy \(record.id) has \(parts) of \(record.parts) parts; it is made again")

@@ -1,15 +1,17 @@
 import ClusterCore
 import Foundation
 
-/// Copies that the same log follows without a gap. Every moment from the end of the first copy to the end of the log can be restored.
+/// Base backups that share one gapless archived log. Every moment from the end of the first backup to the end of that
+/// log can be restored.
 package struct BackupChain: Sendable, Equatable {
-    /// The oldest first; never empty.
+    /// The base backups, the oldest first; never empty.
     package var copies: [BackupRecord]
     /// The log after the first copy. Each piece ends later than the one before it.
     var pieces: [LogPiece]
     var end: LSN
 
-    /// - Parameter copies: The oldest first. One without the log that was written while it was made belongs to no chain.
+    /// Groups base backups, given oldest first, into chains. A backup that lacks the log written while it was taken
+    /// belongs to none.
     static func find(_ copies: [BackupRecord], _ log: [LogPiece]) -> [BackupChain] {
         var chains: [BackupChain] = []
         for copy in copies {
@@ -31,7 +33,7 @@ package struct BackupChain: Sendable, Equatable {
     }
 }
 
-/// A piece of the log in a store.
+/// A range of log entries that is archived as one object.
 struct LogPiece: Sendable, Equatable, Comparable {
     var era: UInt64
     var first: LSN
@@ -60,12 +62,11 @@ extension LogPiece {
         return end
     }
 
-    /// Behind which entry to go on, so that the log has no gap from the oldest copy on. What is missing there may be purged; then the next
-    /// copy counts.
+    /// The entry after which archiving resumes, so that the log has no gap from the oldest base backup on. If the
+    /// missing entries are purged, the next backup is used instead.
     ///
-    /// - Parameters:
-    ///   - copies: Where the copies begin, ascending.
-    ///   - log: The first entry that can still be stored.
+    /// - Parameter copies: The entries at which the base backups start, ascending.
+    /// - Parameter first: The first entry that the local log still has.
     static func continuation(of pieces: [LogPiece], from copies: [LSN], log first: LSN) -> LSN? {
         let ends = copies.map { end(of: pieces, from: $0) }
         return ends.first { $0.next >= first } ?? ends.last

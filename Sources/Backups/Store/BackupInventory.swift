@@ -1,7 +1,7 @@
 import ClusterCore
 import Foundation
 
-/// What a destination holds. Listing, restoring and pruning all decide from this.
+/// The contents of a backup destination, on which listing, restoring and pruning are based.
 package struct BackupInventory: Sendable {
     /// The copies with a readable record, the oldest first.
     package var copies: [BackupRecord] = []
@@ -25,7 +25,7 @@ package struct BackupInventory: Sendable {
         }
     }
 
-    /// The newest log entry that any object says was stored.
+    /// The newest log entry that is known to have been archived, even if its piece is missing.
     var newestEntry: (era: UInt64, lsn: LSN)? {
         var known: [(era: UInt64, lsn: LSN)] = log.map { ($0.era, $0.last) } + copies.map { ($0.era, $0.end) }
         if let storedEnd { known.append((storedEnd.era, storedEnd.lsn)) }
@@ -34,7 +34,8 @@ package struct BackupInventory: Sendable {
 }
 
 extension BackupCatalog {
-    /// Reads in the opposite order of writing, so that whatever an object refers to is found although backups continue.
+    /// Lists the destination in the reverse order of writing, so that every referenced object is found while backups
+    /// continue.
     package func inventory() throws -> BackupInventory {
         var inventory = BackupInventory(storedEnd: try ifReadable(storedEnd))
         let names = Set(try store.list("copies/"))
@@ -57,7 +58,7 @@ extension BackupCatalog {
                 inventory.unreadable[id] = error.description
             }
         }
-        // Ids come from the members' clocks, which may be wrong.
+        // Backups are ordered by log position, because their ids come from the members' clocks, which may be wrong.
         inventory.copies.sort { ($0.era, $0.position.lsn, $0.id) < ($1.era, $1.position.lsn, $1.id) }
         inventory.log = try store.list(LogPiece.folder).compactMap { LogPiece(name: $0) }.sorted()
         return inventory
@@ -80,7 +81,7 @@ extension BackupCatalog {
         for copy in inventory.copies.prefix(while: { $0.id != oldest.id }) { try delete(copy.id) }
         let replaced = inventory.unreadable.keys.filter { id in kept.allSatisfy { id < $0.id } }
         for id in replaced { try delete(id) }
-        // The others may become readable with their key, and it is unknown which log they need.
+        // The log is kept while unreadable backups remain: their key may turn up, and which log they need is unknown.
         guard replaced.count == inventory.unreadable.count else { return }
         for piece in inventory.log where (piece.era, piece.last) <= (oldest.era, oldest.position.lsn) {
             try store.delete(piece.name)
@@ -92,7 +93,7 @@ extension BackupCatalog {
     /// - Parameter evenTheLast: Whether no restorable copy need remain.
     package func delete(_ id: String, evenTheLast: Bool) throws {
         let inventory = try inventory()
-        // Any other text could name the folder of all copies, or one outside.
+        // Only a listed id is accepted: other text could name the folder of all backups, or a path outside it.
         guard (inventory.copies.map(\.id) + inventory.unreadable.keys + inventory.unfinished).contains(id) else {
             throw BackupError("there is no backup `\(id)`; see `wolfscale backup list`")
         }
@@ -104,7 +105,7 @@ extension BackupCatalog {
         try delete(id)
     }
 
-    /// The record goes first, so that no reader takes the rest for a complete copy.
+    /// Deletes a backup's record first, so that no reader mistakes the remaining parts for a complete backup.
     private func delete(_ id: String) throws {
         try store.delete(Self.recordName(id))
         for name in try store.list("copies/\(id)/") { try store.delete(name) }

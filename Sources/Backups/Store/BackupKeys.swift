@@ -24,7 +24,7 @@ struct BackupKeyPolicy: Sendable {
 /// The objects of a destination that need one key.
 package struct BackupKeyUsage: Sendable {
     package var copies: [String] = []
-    /// Pieces of the log, and metadata.
+    /// The number of archived log pieces and metadata objects.
     package var otherObjects = 0
 }
 

@@ -1,40 +1,40 @@
 import ClusterCore
 import Foundation
 
-/// What is known of a copy in a store. It is written last, so a copy with a record is whole.
+/// The metadata of a base backup. It is written last, so a backup with a record is complete.
 package struct BackupRecord: Codable, Sendable, Equatable {
-    /// When it was begun, `20261217-140500` in UTC.
+    /// The backup's start time in UTC, such as `20261217-140500`.
     package var id: String
-    /// The log continues after this entry.
+    /// The log entry after which a restore of this backup starts replaying.
     var position: LogPosition
-    /// The transactions through that entry.
+    /// The GTID state at ``position``.
     var state: GTIDState
     /// The copy may hold entries after ``position``, and none after this one.
     var end: LSN
     var endState: GTIDState
     var finishedAt: Date
-    /// When the entry ``end`` was written, by the leader's clock; earlier releases did not note it.
+    /// When the entry ``end`` was written, by the leader's clock; earlier releases did not record it.
     var endTime: Date?
     /// How large the data directory was.
     package var dataBytes: UInt64
     package var storedBytes: UInt64
     var parts: Int
-    /// MariaDB's.
+    /// The version of the MariaDB server that was backed up.
     package var version: String
-    /// The member that made it.
+    /// The id of the member that took the backup.
     package var node: String
 
-    /// A cluster that was recovered without its majority begins a new era, and its log differs from there on. Then the data is copied
-    /// anew, and only the log of the same era follows a copy.
+    /// A forced recovery starts a new era, in which the log diverges and a new base backup is taken. A backup can be
+    /// continued only with the log of its own era.
     var era: UInt64 { position.term.era }
 
-    /// The first moment that can be restored from it. What it held before its end is not known.
+    /// The earliest time that can be restored from this backup. Its content at times before it finished is unknown.
     var sinceTime: Date {
-        // In whole seconds, as people name them, and never too early.
+        // Rounded up, because administrators give restore targets in whole seconds.
         Date(timeIntervalSince1970: (endTime ?? finishedAt.addingTimeInterval(1)).timeIntervalSince1970.rounded(.up))
     }
 
-    /// The same, as `--to` takes it.
+    /// The earliest restorable time, in the format of `--to`.
     package var since: String { sinceTime.formatted(.iso8601) }
 
     static func id(at time: Date) -> String { format.string(from: time) }
@@ -56,7 +56,7 @@ struct StoredLogEnd: Codable, Sendable, Equatable {
     var time: Date
 }
 
-/// The last time that a backup was restored for a trial, and was good. It lies beside the backups.
+/// The last successful trial restore. The record is stored with the backups.
 struct TrialRestoreRecord: Codable, Sendable, Equatable {
     /// When the trial began.
     var at: Date
@@ -64,26 +64,26 @@ struct TrialRestoreRecord: Codable, Sendable, Equatable {
     var node: String
 }
 
-/// Which events (`CREATE EVENT`) were switched off, and since when. A follower's copy cannot tell: it has all of them as
-/// `SLAVESIDE_DISABLED`.
+/// The history of which scheduled events (`CREATE EVENT`) were disabled. A follower's backup does not show that,
+/// because all its events are `SLAVESIDE_DISABLED`.
 struct DisabledEvents: Codable, Equatable {
     struct Change: Codable, Equatable {
         var era: UInt64
-        /// The log was stored through here before the change was seen.
+        /// The last entry that had been archived when the change was noticed.
         var after: LSN
-        /// As `schema.name`.
+        /// The disabled events, as `schema.name`.
         var names: [String]
     }
 
     private static let changesMax = 1_000
-    /// Oldest first.
+    /// The changes to the set of disabled events, the oldest first.
     private var changes: [Change] = []
 
     mutating func record(_ change: Change) {
         if changes.last?.names != change.names { changes = changes.suffix(Self.changesMax - 1) + [change] }
     }
 
-    /// - Returns: nil for a backup that is older than this record.
+    /// The events that were disabled at `lsn`; nil if the history does not reach back that far.
     func names(at lsn: LSN, era: UInt64) -> [String]? {
         changes.last { ($0.era, $0.after) <= (era, lsn) }?.names
     }

@@ -3,19 +3,19 @@ import Dispatch
 import Jobs
 import Synchronization
 
-/// Where backups are kept: named objects, each written as a whole. Calls wait for the disk or the network.
+/// An object store for backups. Each object is written atomically. Calls block on the disk or the network.
 protocol BackupStore: Sendable {
     /// Durable on return. Replaces an object of that name.
     func put(_ name: String, _ bytes: [UInt8]) throws
     func get(_ name: String) throws -> [UInt8]
-    /// At least that much of the beginning of an object, if it is so long.
+    /// Reads at least the first `firstBytes` of an object, or all of a shorter one.
     func get(_ name: String, firstBytes: Int) throws -> [UInt8]
     /// The names that begin with `prefix`, in order. An incomplete listing is an error, never a short result.
     func list(_ prefix: String) throws -> [String]
     func has(_ name: String) throws -> Bool
-    /// An object that is not there counts as deleted.
+    /// Deleting a missing object succeeds.
     func delete(_ name: String) throws
-    /// Removes what writers that were killed have left.
+    /// Removes the temporary files of writers that were killed.
     func removeUnfinished() throws
 }
 

@@ -1,12 +1,13 @@
 import Foundation
 import Platform
 
-/// Backups in a folder, usually on another machine's disk. While that is not mounted, nothing is written to the disk below.
+/// Stores backups in a folder, usually a network mount. Nothing is written to the mount point while it is unmounted.
 struct FolderStore: BackupStore {
     let folder: String
     private let marker: String?
 
-    /// - Parameter marker: The object that is written first. The others are written only where it is.
+    /// - Parameter marker: The object that is written first. Other writes fail without it, which detects an unmounted
+    ///   disk.
     init(_ folder: String, marker: String? = nil) {
         self.folder = folder
         self.marker = marker
@@ -47,7 +48,7 @@ struct FolderStore: BackupStore {
 
     func list(_ prefix: String) throws -> [String] {
         try requireFolder()
-        // Only the folder that the prefix names is looked through.
+        // Only the folder that the prefix names is searched.
         let start = prefix.lastIndex(of: "/").map { String(prefix[...$0]) } ?? ""
         return try files(below: start).filter { $0.hasPrefix(prefix) && !$0.hasSuffix(".new") }.sorted()
     }
@@ -93,11 +94,11 @@ struct FolderStore: BackupStore {
     func delete(_ name: String) throws {
         let path = folder + "/" + name
         guard unlink(path) == 0 || errno == ENOENT else { throw failure("delete", name) }
-        // Fails while something else is in it.
+        // Removes the parent folder if it is empty.
         rmdir(URL(fileURLWithPath: path).deletingLastPathComponent().path)
     }
 
-    /// A part is written within minutes.
+    /// The age at which a temporary file counts as abandoned. Writing an object takes minutes at most.
     private static let unfinishedSecondsMax: TimeInterval = 3_600
 
     func removeUnfinished() throws {

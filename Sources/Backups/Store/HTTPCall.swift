@@ -2,7 +2,7 @@ import CCurl
 import Foundation
 import FoundationXML
 
-/// One request with libcurl. Blocks until its answer is there.
+/// A blocking HTTP request, made with libcurl.
 struct HTTPCall {
     let method: String
     let url: String
@@ -10,7 +10,7 @@ struct HTTPCall {
     var headers: [String: String] = [:]
     var connectSeconds = 10
 
-    /// A request that stalls for so long is given up.
+    /// How long a request may stall before it is aborted.
     private static let stallSeconds = 30
 
     init(_ method: String, _ url: String, body: [UInt8]? = nil) {
@@ -18,10 +18,10 @@ struct HTTPCall {
     }
 
     struct Response {
-        /// 0 without an answer.
+        /// The HTTP status; 0 if no response arrived.
         var status = 0
         var body: [UInt8] = []
-        /// Why there is none.
+        /// The transport error, if no response arrived.
         var failure: String?
 
         var isSuccess: Bool { (200..<300).contains(status) }
@@ -43,7 +43,6 @@ struct HTTPCall {
     private static let unreserved = CharacterSet(
         charactersIn: "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~")
 
-    /// Collects what comes.
     private final class ResponseBuffer { var bytes: [UInt8] = [] }
 
     func run() -> Response {
@@ -53,7 +52,7 @@ struct HTTPCall {
         wolfscale_curl_text(curl, CURLOPT_CUSTOMREQUEST, method)
         wolfscale_curl_number(curl, CURLOPT_NOSIGNAL, 1)
         wolfscale_curl_number(curl, CURLOPT_CONNECTTIMEOUT, connectSeconds)
-        // How long it waits for a go-ahead that some servers never give.
+        // Some servers never send `100 Continue`, so the wait for it is short.
         wolfscale_curl_number(curl, CURLOPT_EXPECT_100_TIMEOUT_MS, 200)
         wolfscale_curl_number(curl, CURLOPT_LOW_SPEED_LIMIT, 1)
         wolfscale_curl_number(curl, CURLOPT_LOW_SPEED_TIME, Self.stallSeconds)

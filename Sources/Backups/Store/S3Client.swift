@@ -10,7 +10,7 @@ struct S3Client: Sendable {
     private let bucket: String
     private let region: String
     private let keys: S3CredentialProvider
-    /// Replaced in tests.
+    /// Sends a signed request. Tests replace it with a simulated bucket.
     var transport: @Sendable (HTTPCall) -> HTTPCall.Response = { $0.run() }
 
     /// A transfer may belong to a backup that has taken hours, so it is retried for long. Other requests come first in every
@@ -52,7 +52,7 @@ struct S3Client: Sendable {
             call.headers["range"] = range
             let answer = transport(call)
             let isObject = method == "GET" && object != nil
-            // A bucket may fail after it has sent its status.
+            // S3 can report an error in the body of a successful response.
             if answer.isSuccess, isObject || !answer.text.contains("<Error>") { return answer }
             if accepting.contains(answer.status) { return answer }
             let isTransient =
@@ -83,7 +83,7 @@ struct S3Client: Sendable {
             "host": String(origin[1]), "content-type": "application/octet-stream", "x-amz-date": time,
             "x-amz-content-sha256": contentHash,
         ]
-        // Buckets with Object Lock require it.
+        // Buckets with Object Lock require Content-MD5.
         call.headers["content-md5"] = body.flatMap(Digest.md5).map { Data($0).base64EncodedString() }
         call.headers["x-amz-security-token"] = key.token.flatMap { $0.isEmpty ? nil : $0 }
 

@@ -2,17 +2,17 @@ import Foundation
 import Platform
 import Synchronization
 
-/// The key with which requests to a bucket are signed.
+/// The access key with which S3 requests are signed.
 struct S3Credentials: Equatable {
     var id: String
     var secret: String
     var token: String?
 }
 
-/// Finds that key as other tools of Amazon do: in the environment, in a file, from a program, or from the machine's role. Keys that end
-/// are renewed in time, and a file that somebody changes holds at once.
+/// Finds S3 credentials as the AWS tools do: in the environment, in a file, from a process, or from the machine's role.
+/// Temporary credentials are refreshed before they expire, and changes to the file take effect immediately.
 final class S3CredentialProvider: Sendable {
-    /// Where the agent and the commands look by themselves.
+    /// The credentials file that the agent and the commands read by default.
     static let defaultFile = "/etc/wolfscale/aws-credentials"
 
     private let environment: [String: String]
@@ -20,11 +20,12 @@ final class S3CredentialProvider: Sendable {
     private let region: String
     private let cached = Mutex<(key: S3Credentials, expiry: Date)?>(nil)
 
-    /// How long before its end a lent key is replaced.
+    /// How long before expiry temporary credentials are refreshed.
     private static let refreshMarginSeconds: TimeInterval = 300
 
-    /// - Parameter file: is read when the environment names no other one.
-    /// - Throws: if no key can be found. Only keys that are at hand are tried, not programs and roles.
+    /// Throws if no source of credentials is configured. Processes and roles are not queried yet.
+    ///
+    /// - Parameter file: The credentials file, unless the environment names another.
     init(_ environment: [String: String], file: String = defaultFile, region: String = "us-east-1") throws(BackupError)
     {
         self.region = region
@@ -33,7 +34,7 @@ final class S3CredentialProvider: Sendable {
         _ = try source()
     }
 
-    /// May wait for a program or for the machine's role.
+    /// Returns valid credentials. May block on a credential process or a metadata service.
     func current() throws(BackupError) -> S3Credentials {
         let source = try source()
         if case .fixed(let key) = source { return key }
@@ -54,7 +55,7 @@ final class S3CredentialProvider: Sendable {
     private enum Source {
         case fixed(S3Credentials)
         case process(String)
-        /// The role of a virtual machine.
+        /// The IAM role of an EC2 instance.
         case instanceRole
         case container(String)
         case webIdentity(WebIdentity)
@@ -140,7 +141,7 @@ final class S3CredentialProvider: Sendable {
             WebIdentity(tokenFile: file, role: role, sessionName: setting("role_session_name"), region: region))
     }
 
-    /// Lines before the first section belong to `default`.
+    /// The settings of one profile in a credentials file. Lines before the first section belong to `default`.
     private static func section(_ wanted: String, of text: String) -> [String: String] {
         var (section, values) = ("default", [String: String]())
         for line in text.split(whereSeparator: \.isNewline) {
@@ -183,7 +184,7 @@ final class S3CredentialProvider: Sendable {
         }
     }
 
-    /// - Parameter text: JSON; a program may have printed warnings around it.
+    /// Decodes temporary credentials from JSON, around which a credential process may have printed warnings.
     private static func parse(_ text: String, by source: String) throws(BackupError) -> (
         key: S3Credentials, expiry: Date
     ) {

@@ -2,7 +2,7 @@ import DataTransfer
 import Foundation
 import MariaDBServer
 
-/// The stream of one copy in a store, as a donor sent it (``CopyMessage``).
+/// The data of one base backup: the donor's stream of ``CopyMessage``s, split into numbered objects.
 struct StoredCopy {
     struct Size: Sendable, Equatable {
         var dataBytes: UInt64 = 0
@@ -16,7 +16,7 @@ struct StoredCopy {
 
     func name(_ part: Int) -> String { folder + String(format: "%06ld", part) }
 
-    /// Stores what a donor sends. Waits for minutes or hours.
+    /// Stores the donor's stream. Blocks for minutes or hours.
     func receive(from source: any ByteSource, retry: StoreRetry, progress: (Size) -> Void) throws -> Size {
         var size = Size()
         var part: [UInt8] = []
@@ -29,7 +29,7 @@ struct StoredCopy {
         }
         while true {
             let header = try source.read(exactly: CopyCodec.headerBytes)
-            guard !header.isEmpty else { throw BackupError("the copy ended in the middle; it is begun again") }
+            guard !header.isEmpty else { throw BackupError("the copy was interrupted, and will be restarted") }
             let payload = try source.read(exactly: try CopyCodec.payloadLength(header))
             part += header
             part += payload
@@ -43,12 +43,12 @@ struct StoredCopy {
                 try flush()
                 return size
             case .failed(let reason): throw BackupError("the database could not be copied: \(reason)")
-            case .request, .data: throw BackupError("the donor sent a message where none may come")
+            case .request, .data: throw BackupError("the donor sent an unexpected message")
             }
         }
     }
 
-    /// Reads it back, for ``CopyReceiver``.
+    /// Reads the stored stream back, for ``CopyReceiver``.
     func source(parts: Int) -> any ByteSource { PartReader(names: (1...max(1, parts)).map(name), store: store) }
 
     private final class PartReader: ByteSource {

@@ -2,8 +2,8 @@ import ClusterCore
 import DataTransfer
 import MariaDBClient
 
-/// What a restored server has of the tables that are wanted, and how they are made elsewhere. The server is thrown away afterwards, so
-/// definitions are adapted there: MariaDB itself then writes them down.
+/// Finds the requested tables on the scratch server, and generates the DDL that recreates them in the cluster. That
+/// server is discarded afterwards, so tables are altered there and MariaDB prints the resulting statements.
 struct BackedUpTables {
     enum TableType: Equatable {
         case table, versioned, sequence, view
@@ -43,7 +43,7 @@ struct BackedUpTables {
                 }
                 guard item.kind.hasRows else {
                     throw CopyError(
-                        "\(name) is no table but a \(item.kind); restore its whole schema: --schema \(name.schema)")
+                        "\(name) is a \(item.kind), not a table; restore its whole schema: --schema \(name.schema)")
                 }
                 return item
             }
@@ -70,7 +70,7 @@ struct BackedUpTables {
         }
     }
 
-    // MARK: Definitions
+    // MARK: DDL statements
 
     func definition(ofSchema schema: String, as name: String) throws(SQLError) -> String {
         let shown = try session.query("SHOW CREATE DATABASE \(SQLSession.quoted(schema))").rows.first ?? []
@@ -90,7 +90,7 @@ struct BackedUpTables {
         try session.query("USE \(SQLSession.quoted(source.schema))")
         let statement = try CreateTableStatement.read(source.quoted, isSequence: item.kind == .sequence, session)
         let text = Self.renamed(statement, kind, source.name, name.quoted)
-        // Sequences are named with their schema, and come along with it.
+        // Column defaults name sequences with their schema, and the sequences are restored into the new one.
         guard case .schema = request.selection else { return text }
         return text.replacing(
             "nextval(\(SQLSession.quoted(item.name.schema)).", with: "nextval(\(SQLSession.quoted(name.schema)).")
@@ -101,7 +101,7 @@ struct BackedUpTables {
         return statement.hasPrefix(head) ? "CREATE \(kind) \(new)" + statement.dropFirst(head.count) : statement
     }
 
-    /// MariaDB leaves them out of such a copy.
+    /// Creates an empty table of the same structure. `CREATE TABLE … LIKE` omits the foreign keys.
     private func withoutForeignKeys(_ table: TableName) throws(SQLError) -> TableName {
         let copy = TableName(schema: Self.scratch, name: table.name)
         try session.query("CREATE DATABASE IF NOT EXISTS \(Self.scratch)")
@@ -125,9 +125,10 @@ struct BackedUpTables {
 
     // MARK: Triggers, views and routines
 
-    /// Beside the live data, only views: triggers and events of a copy would change live tables.
+    /// The triggers, views, routines and events to restore. A restore under a new name gets only views, because its
+    /// triggers and events would modify live tables.
     ///
-    /// - Parameter note: Is told what is left out.
+    /// - Parameter skipped: Called with the name of each object that is left out, and the reason.
     func programs(_ skipped: @escaping (String, String) -> Void) throws(SQLError) -> [DatabaseObject] {
         func reader(of schema: String) -> ObjectReader {
             ObjectReader(source: session, includes: { $0 == schema }) { skipped($0, $1.message) }

@@ -24,7 +24,7 @@ extension JobDatabase {
             try await runner.run(deadline: .seconds(60)) { session throws(SQLError) in
                 try Self.dropOldAccounts(session, before: now - Self.restoreSecondsMax)
                 let name = "'\(user)'@'%'"
-                // Plugins that check passwords refuse a hash otherwise.
+                // Password validation plugins refuse a hashed password in strict mode.
                 try session.query("SET @strict = @@GLOBAL.strict_password_validation")
                 try session.query("SET GLOBAL strict_password_validation = OFF")
                 let made = Result { () throws(SQLError) in
@@ -39,7 +39,7 @@ extension JobDatabase {
         return RestoreAccount(user: user)
     }
 
-    /// Those of commands that were killed.
+    /// Drops the accounts that killed restore commands have left behind.
     private nonisolated static func dropOldAccounts(_ session: SQLSession, before time: Int) throws(SQLError) {
         let users = try session.query("SELECT User FROM mysql.global_priv WHERE User LIKE 'wolfscale\\_restore\\_%'")
             .rows

@@ -2,7 +2,7 @@ import ClusterCore
 import MariaDBClient
 import Platform
 
-/// What to bring back from a backup, and under which names.
+/// Which tables to restore from a backup, and under which names.
 package struct RestoredTables: Sendable, Equatable {
     package enum Selection: Sendable, Equatable {
         case tables([TableName])
@@ -10,7 +10,7 @@ package struct RestoredTables: Sendable, Equatable {
     }
 
     let selection: Selection
-    /// Nil: under their own names, because they were dropped.
+    /// The schema to restore into; nil keeps each table's original schema.
     private(set) var newSchema: String?
     private var newTable: String?
 
@@ -39,20 +39,20 @@ package struct RestoredTables: Sendable, Equatable {
         TableName(schema: newSchema ?? table.schema, name: newTable ?? table.name)
     }
 
-    /// Whether the tables go beside those that are there. Such a copy has no triggers, and no foreign keys to other tables: it would
-    /// keep people from deleting rows there.
+    /// Whether the tables get new names beside the live ones. They then have no triggers, and no foreign keys to live
+    /// tables, which would prevent deleting rows there.
     var areCopies: Bool { newSchema != nil || newTable != nil }
 
-    /// Under this name a table is filled. It gets its own name when it is whole.
+    /// The temporary name of a table while it is being filled.
     static func unfinishedName(of table: TableName) -> TableName {
         let ending = "_incomplete"
         return TableName(schema: table.schema, name: table.name.prefix(nameLengthMax - ending.count) + ending)
     }
 }
 
-/// As people write them: `shop.orders`, and with backquotes where a name has a dot.
+/// Table names on the command line: `shop.orders`, with backquotes around a part that contains a dot.
 extension TableName: CustomStringConvertible {
-    /// - Parameter defaultSchema: For a name without one.
+    /// - Parameter defaultSchema: The schema of an unqualified table name.
     package init?(_ text: String, in defaultSchema: String? = nil) {
         guard let parts = Self.parts(text) else { return nil }
         switch parts.count {
@@ -62,7 +62,7 @@ extension TableName: CustomStringConvertible {
         }
     }
 
-    /// Nil for what names nothing.
+    /// Splits a qualified name at its unquoted dots; nil if it is malformed.
     static func parts(_ text: String) -> [String]? {
         var parts = [""]
         var isQuoted = false

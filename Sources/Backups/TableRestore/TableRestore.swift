@@ -35,13 +35,13 @@ package final class TableRestore: Sendable {
 
     package struct Result: Codable, Sendable {
         package var tables: [TableResult] = []
-        /// What came back in another form, or not at all.
+        /// Messages about objects that could not be restored.
         package var notes: [String] = []
     }
 
     private let request: RestoredTables
     private let cluster: SQLConfiguration
-    /// What an interrupted restore takes back, the last one first.
+    /// The objects that an interrupted restore drops, in reverse order.
     private let created = Mutex<[CreatedObject]>([])
     private let writers = Mutex<RowWriters?>(nil)
     private let undoing = NSLock()
@@ -51,9 +51,9 @@ package final class TableRestore: Sendable {
         self.cluster = cluster
     }
 
-    // MARK: Before the work
+    // MARK: Preflight checks
 
-    /// Finds out what would be in the way, before hours of work.
+    /// Checks that the target names are free, before hours are spent on restoring the backup.
     package func check() throws {
         let session = try connect()
         defer { session.close() }
@@ -102,18 +102,17 @@ package final class TableRestore: Sendable {
         return try SQLSession(login)
     }
 
-    // MARK: The work
+    // MARK: Restoring
 
-    /// - Parameters:
-    ///   - source: The restored server. Nobody else uses it, and it is thrown away afterwards.
-    ///   - freeBytes: What the smallest disk has for the new tables, as far as it is known.
+    /// - Parameter source: The scratch server with the restored backup. It may be modified.
+    /// - Parameter freeBytes: The free space for the new tables on the smallest known disk.
     package func run(from source: SQLConfiguration, freeBytes: UInt64, _ progress: (String) -> Void) throws -> Result {
         let old = try SQLSession(source)
         defer { old.close() }
         let backup = BackedUpTables(session: old, request: request)
         let items = try backup.find()
         let bytes = items.reduce(0) { $0 + $1.bytes }
-        // Once in the tables, and once in the binary log and the cluster's log.
+        // The rows take space twice: in the tables, and in the binlog and the replicated log.
         guard freeBytes > bytes * 2 else {
             throw CopyError(
                 "the tables need about \(bytes * 2 >> 20) MB on each host, and this one has \(freeBytes >> 20) MB free. Make room, and try again"
@@ -135,7 +134,7 @@ package final class TableRestore: Sendable {
             guard (error as? SQLError)?.isOutcomeUnknown == true else { throw error }
             throw CopyError("the connection to the leader was lost during the restore. Run it again (\(error))")
         }
-        // Now the tables are whole, and stay.
+        // The tables are complete, so an interruption no longer drops them.
         created.withLock { $0 = [] }
         let skipped = { (name: String, reason: String) in result.notes.append("not restored: \(name): \(reason)") }
         do throws(SQLError) {
@@ -157,10 +156,10 @@ package final class TableRestore: Sendable {
     }
 
     private func create(_ what: CreatedObject, by statement: String, _ session: SQLSession) throws(SQLError) {
-        // An interruption may come before the answer.
+        // The object is recorded first, because a signal may arrive before the server's response.
         created.withLock { $0.append(what) }
         do throws(SQLError) { try session.query(statement) } catch {
-            // If it exists, it is somebody else's.
+            // If the server refused the statement, an object of that name is not ours to drop.
             if error.kind == .server { created.withLock { $0.removeAll { $0 == what } } }
             throw error
         }
@@ -203,16 +202,16 @@ package final class TableRestore: Sendable {
             written = count
             renames.append("\(unfinished.quoted) TO \(new.quoted)")
         }
-        // All or none.
+        // One statement renames all tables atomically.
         try session.query("RENAME TABLE " + renames.joined(separator: ", "))
         return tables
     }
 
-    // MARK: An end before the end
+    // MARK: Rolling back
 
-    /// Takes back what is there of an unfinished restore. From any thread.
+    /// Drops the objects of an unfinished restore. May be called from any thread.
     package func undo() {
-        // The command must not end while an interruption removes things.
+        // The lock keeps the command from exiting while the signal handler is still dropping objects.
         undoing.lock()
         defer { undoing.unlock() }
         writers.withLock { $0?.close() }
@@ -233,7 +232,7 @@ package final class TableRestore: Sendable {
         case .table(let name): try session.query("DROP TABLE IF EXISTS \(name.quoted)")
         case .sequence(let name): try session.query("DROP SEQUENCE IF EXISTS \(name.quoted)")
         case .schema(let name):
-            // Somebody may use it by now.
+            // Somebody else may have created tables in the new schema meanwhile.
             if try isEmpty(name, session) { try session.query("DROP DATABASE IF EXISTS \(SQLSession.quoted(name))") }
         }
     }

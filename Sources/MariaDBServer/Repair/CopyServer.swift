@@ -7,14 +7,15 @@ import ReplicatedLog
 import Replication
 import WANLink
 
-/// Gives other members copies of this node's database, one at a time.
+/// Serves copies of this node's database to other members and to backups, one at a time.
 @NodeLoop
 final class CopyServer: NodeComponent {
     let environment: NodeEnvironment
     private let driver: DatabaseDriver
     private var donor: CopyDonor?
     private let sending: Job
-    /// Where tables outside InnoDB come and go all the time, one copy is made again, and not all of them for ever.
+    /// Set after DDL on a non-InnoDB table has invalidated a copy. Later copies tolerate such DDL, or they might be
+    /// retried forever.
     private var acceptsChanges = false
 
     private static let catchUpTimeout = Duration.seconds(60)
@@ -57,19 +58,19 @@ final class CopyServer: NodeComponent {
         return .socket(ends.1.number)
     }
 
-    /// Waits until this node's database holds what the request wants.
+    /// Waits until the local database has applied the requested entry, and checks that it can be a donor.
     private func source(for request: CopyRequest) async throws -> CopyDonor.Source {
         let deadline = clock.now + Self.catchUpTimeout
-        // A database that stops applying meanwhile is refused below.
+        // The wait ends if the database turns out to be damaged; the copy is then refused.
         while driver.damage == nil, try await !driver.waitUntilApplied(request.through, within: Self.pollInterval) {
             guard clock.now < deadline else { throw CopyError("the donor's database is too far behind the log") }
         }
         do { try await DirtyPages.write(driver.server.administration, within: Self.flushTimeout) } catch {
-            logger.debug("the copy begins with changes in memory", metadata: ["error": "\(error)"])
+            logger.debug("cannot flush dirty pages before the copy", metadata: ["error": "\(error)"])
         }
         switch driver.role.state {
         case .primary, .replica:
-            // The member that asks may not have heard of it yet. Its copy would have the same wrong rows.
+            // The requesting member may not know yet that this database is damaged, and would copy the wrong rows.
             if let damage = driver.damage {
                 throw CopyError(
                     "the database of \(identity.nodeID) is damaged, too, and waits for a copy (\(damage)). Another member is asked"

@@ -20,7 +20,7 @@ extension Rebuild {
             })
     }
 
-    /// Trusts this member's database if it is the one to continue with.
+    /// Trusts this member's database if all databases are in doubt and this is the one to continue with.
     func resolveDoubt() {
         guard database.doubt != nil, resolution == .trust(identity.number) else { return }
         trust("because there is no other one to copy")
@@ -43,7 +43,7 @@ extension Rebuild {
         trust("because an administrator chose it")
     }
 
-    /// What an administrator can do when waiting for a copy is of no use; nil otherwise.
+    /// Advice for the administrator if no member can be a donor; nil otherwise.
     var adviceOnDoubt: String? {
         let offline = cluster.others.filter { $0.role.hasDatabase && cluster.recentReport(of: $0.number) == nil }
         let first =

@@ -10,22 +10,24 @@ import ReplicatedLog
 import Replication
 import WANLink
 
-/// The leader's part in copies: who needs one, and who may begin.
+/// The leader's side of rebuilds: it forwards requests to members, and decides which member may start.
 @NodeLoop
 package final class RebuildPermits: NodeComponent {
     package let environment: NodeEnvironment
-    /// Whom this node, as the leader, lets rebuild its database, until that member's reports say that it does.
+    /// When each member was permitted to rebuild. A grant covers the time until the member reports that it is
+    /// rebuilding.
     private var grants: [NodeNumber: ClusterCore.Instant] = [:]
     /// Requests that their members have not acknowledged yet.
     private var pending: [NodeNumber: (id: UInt32, message: ByteBuffer, expiry: ClusterCore.Instant)] = [:]
 
-    /// For how long a request is sent again.
+    /// How long an unacknowledged rebuild request is resent.
     private static let deliveryTimeout = Duration.seconds(30)
     private static let grantLifetime = Duration.seconds(5)
 
     package init(_ environment: NodeEnvironment) { self.environment = environment }
 
-    /// What a new member should begin with. The log has what the data went through, which may be many times as much.
+    /// Whether a new member should start from a copy. The log holds every change, so it may be many times larger than
+    /// the data.
     package func isCopyQuicker() async -> Bool {
         let logBytes = cluster.log.bytes(after: .zero)
         guard configuration.database.managed, RebuildPolicy.isCopyQuicker(logBytes: logBytes, dataBytes: 0) else {
@@ -36,7 +38,7 @@ package final class RebuildPermits: NodeComponent {
         return dataBytes.map { RebuildPolicy.isCopyQuicker(logBytes: logBytes, dataBytes: $0) } ?? false
     }
 
-    /// As the leader: tells the member, which then asks when it may begin.
+    /// Sends a rebuild request from the leader to a member, which then asks for permission to start.
     package func askForRebuild(
         id: String, _ request: RebuildRequest, because reason: String? = nil
     ) throws(AdministrationError) -> Member {
@@ -68,7 +70,8 @@ package final class RebuildPermits: NodeComponent {
         return member
     }
 
-    /// Control messages are dropped while the link to a member is down, even if that member's own reports arrive.
+    /// Resends unacknowledged rebuild requests. Control messages are dropped while the link to a member is down, even
+    /// if that member's own reports arrive.
     package func resendRequests() {
         for (member, request) in pending {
             // An earlier release acknowledges nothing, and would rebuild once for each message.
@@ -95,7 +98,7 @@ package final class RebuildPermits: NodeComponent {
         }
     }
 
-    /// Of all members, as this one knows them.
+    /// The state of every member's database, from the latest reports.
     var databases: [RebuildPolicy.Database] {
         cluster.membership.members.filter(\.role.hasDatabase).map { member in
             let isOwn = member.number == identity.number

@@ -8,23 +8,24 @@ enum RebuildPolicy {
     struct Database: Equatable, Sendable {
         var id: String
         var number: NodeNumber
-        /// It serves or follows.
+        /// Whether the database is a working primary or replica.
         var isGood: Bool
         var isRebuilding: Bool
         /// The transaction at which replication stopped for good.
         var stoppedAt: String?
-        /// Of the server that runs there, and of the one that would start on a copy.
+        /// The MariaDB release series that is running, and the installed one that would start on a copy.
         var running, installed: ServerVersion.Series?
     }
 
     enum Decision: Equatable, Sendable {
         case yes
         case later(reason: String)
-        /// Nothing changes by waiting; a person has to decide.
+        /// Waiting does not help; an administrator must decide.
         case ask(reason: String)
     }
 
-    /// - Parameter isWanted: an administrator asked for it, and knows better.
+    /// - Parameter isWanted: Whether the rebuild was requested explicitly, which skips the checks that need an
+    ///   administrator.
     static func decide(_ asking: NodeNumber, isWanted: Bool, _ databases: [Database]) -> Decision {
         let others = databases.filter { $0.number != asking }
         if let busy = others.first(where: \.isRebuilding) {
@@ -33,7 +34,8 @@ enum RebuildPolicy {
         guard others.contains(where: \.isGood) else {
             return .later(reason: "no other member has a database that could be copied")
         }
-        // As after a TIMESTAMP beyond 2038, which only the newer one can store.
+        // An older MariaDB cannot use a newer one's copy. Its applier may have stopped at a TIMESTAMP beyond 2038, for
+        // example.
         if !isWanted, let own = databases.first(where: { $0.number == asking }), let installed = own.installed,
             let oldest = others.filter({ $0.isGood && $0.stoppedAt == nil }).map({ $0.running ?? installed }).min(),
             oldest > installed
@@ -62,7 +64,8 @@ enum RebuildPolicy {
         logBytes > copyOverheadBytes + dataBytes / 2
     }
 
-    /// Where a copy comes from: the follower that is least behind, near by if there is one; the leader only if nothing else is left.
+    /// A member that could send a copy. Followers rank before the primary, then members at the same site, then those
+    /// with the least lag.
     struct Donor: Equatable, Sendable {
         var number: NodeNumber
         var isPrimary: Bool
@@ -71,7 +74,8 @@ enum RebuildPolicy {
 
         private var rank: (Int, Int, UInt64) { (isPrimary ? 1 : 0, isNear ? 0 : 1, entriesBehind) }
 
-        /// - Parameter failed: Those that could not give one, the latest last. When all have failed, they take turns.
+        /// - Parameter failed: The donors that have failed, the latest last. When all have failed, they are retried in
+        ///   turn.
         static func best(_ donors: [Donor], failed: [NodeNumber]) -> NodeNumber? {
             let untried = donors.filter { !failed.contains($0.number) }
             return untried.min { $0.rank < $1.rank }?.number ?? failed.first(where: donors.map(\.number).contains)
@@ -79,28 +83,28 @@ enum RebuildPolicy {
     }
 }
 
-/// Copies that did not help. Then the files are not the cause, and another copy would only cost the members that are copied.
+/// Stops automatic rebuilds after several have not helped. The data files are not the cause then, and further copies
+/// would only load the donors.
 struct IneffectiveCopies: Sendable {
-    /// That never came to follow the log.
+    /// The number of installed copies that never started to replicate.
     private var count = 0
     private static let countMax = 2
-    /// After which the same problem came back soon.
+    /// The reason for the last rebuild, without digits, to detect a problem that keeps recurring.
     private var problem = ""
     private var recurrences = 0
     private var copiedAt: Instant?
     private static let recurrencesMax = 3
     private static let recurrenceWindow = Duration.seconds(120)
 
-    /// That arrived whole, and could not be made into a data directory.
+    /// The copies that arrived complete but failed `mariadb-backup --prepare`.
     private var unusable = (count: 0, reason: "")
     private static let unusableMax = 3
 
     mutating func couldNotPrepare(_ reason: String) { unusable = (unusable.count + 1, reason) }
 
-    /// - Parameter reason: why the database was replaced.
     mutating func replaced(because reason: String, at now: Instant) {
         count += 1
-        // Positions and times differ from one time to the next.
+        // Digits are ignored, because positions and times differ between occurrences of the same problem.
         let problem = reason.filter { !$0.isNumber }
         let isSame = problem == self.problem && copiedAt.map { now - $0 < Self.recurrenceWindow } ?? false
         (self.problem, recurrences, copiedAt) = (problem, isSame ? recurrences + 1 : 1, now)
@@ -108,7 +112,7 @@ struct IneffectiveCopies: Sendable {
 
     mutating func follows() { (count, unusable.count) = (0, 0) }
 
-    /// Why no further copy is made for that reason, unless an administrator asks for it.
+    /// Why no further automatic rebuild is attempted for `reason`; nil if one may be.
     func obstacle(for reason: String) -> String? {
         if count >= Self.countMax {
             return "\(count) copies of other members' databases did not work here either. Read mariadbd.err and check "
@@ -120,7 +124,7 @@ struct IneffectiveCopies: Sendable {
         }
         if recurrences >= Self.recurrencesMax, reason.filter({ !$0.isNumber }) == problem {
             return
-                "\(recurrences) copies have not ended this problem, so the other members may have it, too. Correct what the message "
+                "\(recurrences) copies have not fixed this problem, so the other members may have it, too. Correct what the message "
                 + "names at the leader, then run `wolfscale rebuild NODE`"
         }
         return nil

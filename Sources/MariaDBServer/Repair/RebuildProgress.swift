@@ -2,20 +2,20 @@ import APIModel
 import ClusterCore
 import Platform
 
-/// How an administrator or the leader wants a database replaced.
+/// The rebuild request that the leader sends to a member.
 struct RebuildOptions: Codable, Sendable, Equatable {
     /// The donor's `node.id`; nil leaves the choice to the agent.
     var from: String?
     var bytesPerSecondMax: Int?
-    /// Nil: an administrator asked for it.
+    /// Why the rebuild is requested; nil if an administrator asked for it.
     var reason: String?
-    /// Whether the node need not fetch the old part of the log either.
+    /// Whether the node's log restarts at the leader's position, so that it need not fetch older entries.
     var replacesLog: Bool?
     /// Lets the member acknowledge the request, and recognise it when it is sent again.
     var id: UInt32?
 }
 
-/// How far a copy has come, for the log and for `/status`.
+/// The progress of a rebuild's copy, for the log and for `/status`.
 struct RebuildProgress: Sendable {
     enum Phase: String, Sendable { case asking, copying, preparing }
 
@@ -25,7 +25,7 @@ struct RebuildProgress: Sendable {
     var copiedBytes: UInt64 = 0
     /// Why the last attempt failed.
     var failure: String?
-    /// What had arrived when, for the rate of the last twenty seconds.
+    /// Recent byte counts, from which the transfer rate is computed.
     private var samples: [(at: ClusterCore.Instant, bytes: UInt64)] = []
 
     private static let sampleInterval = Duration.seconds(1)
@@ -38,7 +38,7 @@ struct RebuildProgress: Sendable {
         totalBytes = bytes
     }
 
-    /// The total is an estimate, and often more than what arrives in the end.
+    /// Records the bytes received so far. They often end below `totalBytes`, which is an estimate.
     mutating func copied(_ bytes: UInt64, at now: ClusterCore.Instant) {
         copiedBytes = bytes
         if samples.last.map({ now - $0.at >= Self.sampleInterval }) ?? true { samples.append((now, bytes)) }
@@ -62,7 +62,7 @@ struct RebuildProgress: Sendable {
 }
 
 extension RebuildRecord {
-    /// `copying from db2: 1,200 of 5,000 MB at 110 MB/s, about 35 s left`
+    /// The progress as text, such as `copying from db2: 1200 of 5000 MB at 110 MB/s, about 35 s left`.
     package var description: String {
         switch phase {
         case "copying":
