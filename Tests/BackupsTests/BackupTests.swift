@@ -217,7 +217,8 @@ import Testing
                 try catalog.finish(
                     BackupRecord(
                         id: id, position: LogPosition(lsn: LSN(1), term: Term(1)), state: GTIDState(), end: LSN(2),
-                        endState: GTIDState(), finishedAt: try time("2026-01-02T03:00:00Z"), dataBytes: content.dataBytes, storedBytes: content.storedBytes, parts: content.parts,
+                        endState: GTIDState(), finishedAt: try time("2026-01-02T03:00:00Z"),
+                        dataBytes: content.dataBytes, storedBytes: content.storedBytes, parts: content.parts,
                         version: "",
                         node: "db1"))
             }

@@ -20,7 +20,9 @@ import Testing
             let keys = try S3CredentialProvider([:], file: path)
             #expect(try keys.current() == S3Credentials(id: "A", secret: "B="))
             let given = ["AWS_ACCESS_KEY_ID": "D", "AWS_SECRET_ACCESS_KEY": "E", "AWS_SESSION_TOKEN": "F"]
-            #expect(try S3CredentialProvider(given, file: path).current() == S3Credentials(id: "D", secret: "E", token: "F"))
+            #expect(
+                try S3CredentialProvider(given, file: path).current() == S3Credentials(id: "D", secret: "E", token: "F")
+            )
             #expect(throws: BackupError.self) { try S3CredentialProvider(["AWS_PROFILE": "other"], file: path) }
             #expect(throws: BackupError.self) { try S3CredentialProvider([:], file: path + "-missing") }
             // Somebody has replaced the key.
@@ -75,7 +77,9 @@ import Testing
             #expect(try keys.current().id == "good2", "the credentials expire soon, and the token was replaced")
             try "old".write(toFile: token, atomically: true, encoding: .utf8)
             try withFile("web_identity_token_file = \(token)\nrole_arn = arn:role/b") { file in
-                let refusal = #expect(throws: BackupError.self) { try S3CredentialProvider(endpoint, file: file).current() }
+                let refusal = #expect(throws: BackupError.self) {
+                    try S3CredentialProvider(endpoint, file: file).current()
+                }
                 #expect(refusal?.description.contains("ExpiredTokenException") == true)
             }
         }
@@ -109,7 +113,9 @@ import Testing
             #expect(try brief.current().id == "K3", "it ends soon")
             lent.withLock { $0.works = false }
             #expect(try brief.current().id == "K3", "it is good for another three minutes")
-            let refusal = #expect(throws: BackupError.self) { try S3CredentialProvider(environment, file: path).current() }
+            let refusal = #expect(throws: BackupError.self) {
+                try S3CredentialProvider(environment, file: path).current()
+            }
             #expect(refusal?.description.contains("answers 500") == true)
         }
     }

@@ -113,7 +113,8 @@ private struct BackupHistory {
         try catalog.finish(
             BackupRecord(
                 id: id, position: LogPosition(lsn: LSN(start), term: Term(1)), state: GTIDState(), end: LSN(stored),
-                endState: GTIDState(), finishedAt: end, endTime: end, dataBytes: content.dataBytes, storedBytes: content.storedBytes, parts: content.parts, version: "", node: "db1"))
+                endState: GTIDState(), finishedAt: end, endTime: end, dataBytes: content.dataBytes,
+                storedBytes: content.storedBytes, parts: content.parts, version: "", node: "db1"))
         finishedCopies += 1
         try? catalog.prune(keep: keep, current: id)
     }

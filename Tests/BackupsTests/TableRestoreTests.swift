@@ -1,6 +1,7 @@
-import Probes
 import ClusterCore
 import Foundation
+import Platform
+import Probes
 import Testing
 
 @testable import Backups
@@ -36,7 +37,8 @@ import Testing
     private func copy(_ id: String, _ position: UInt64, _ end: UInt64, era: UInt64 = 0) -> BackupRecord {
         BackupRecord(
             id: id, position: LogPosition(lsn: LSN(position), term: Term(era << 20 + 1)), state: GTIDState(),
-            end: LSN(end), endState: GTIDState(), finishedAt: Date(timeIntervalSince1970: 100), dataBytes: 0, storedBytes: 0, parts: 0,
+            end: LSN(end), endState: GTIDState(), finishedAt: Date(timeIntervalSince1970: 100), dataBytes: 0,
+            storedBytes: 0, parts: 0,
             version: "", node: "")
     }
 

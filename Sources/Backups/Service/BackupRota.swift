@@ -1,22 +1,22 @@
-import Reconciler
 import APIModel
 import ClusterCore
 import Config
 import Foundation
 import Platform
+import Reconciler
 import ReplicatedLog
 import Replication
 
-/// Who makes the backups, and who wants one.
+/// Assigns the backups to one member, and carries `backup now` requests and the backup status between members.
 @NodeLoop
 package final class BackupRota: NodeComponent {
     package let environment: NodeEnvironment
-    /// Nil without a database or a destination.
+    /// This member's backup service; nil without a database or a backup destination.
     package weak var own: BackupService?
-    /// As the leader.
+    /// The member to which this node has assigned the backups; nil unless this node leads.
     private var chosen: NodeNumber?
     private var assigneeSeenAt: ClusterCore.Instant
-    /// An administrator's, until there is another copy than the one that was the newest then.
+    /// A pending `backup now` request. It lasts until the newest backup is no longer `after`.
     private var request: (id: Int64, after: String?)?
 
     /// How long the assigned member may be unfit or offline before another one takes the backups.
@@ -28,7 +28,7 @@ package final class BackupRota: NodeComponent {
         assigneeSeenAt = environment.clock.now
     }
 
-    /// The leader's choice; nil while none is known.
+    /// The member to which the leader has assigned the backups; nil if unknown.
     private var assignee: NodeNumber? {
         guard let leader = cluster.leader else { return nil }
         return leader == identity.number ? chosen : cluster.recentReport(of: leader)?.backupKeeper
@@ -36,13 +36,13 @@ package final class BackupRota: NodeComponent {
 
     var isAssignedHere: Bool { assignee == identity.number && !cluster.isStopping }
 
-    /// What the member says that makes them.
+    /// The backup status that the assigned member reports.
     package var status: BackupStatus? { own?.report ?? assignee.flatMap { cluster.recentReport(of: $0)?.backup } }
 
-    /// What can be restored is still true while that member is away.
+    /// The last reported backup status. Its restorable interval stays valid while the assigned member is offline.
     package private(set) var lastKnown: BackupStatus?
 
-    /// Those that administrators wait for, at any member.
+    /// The ids of the pending `backup now` requests of all members.
     var requests: Set<Int64> {
         let others = cluster.reports.keys.map { cluster.recentReport(of: $0)?.backupAskedMs }
         return Set((others + [request?.id]).compactMap(\.self))
@@ -68,7 +68,7 @@ package final class BackupRota: NodeComponent {
         if own?.database.isFitForBackup == true {
             candidates.append(.init(number: identity.number, isPrimary: true, hasKey: hasKey(own?.keys.ownIDs)))
         }
-        // A new leader finds out who is at it.
+        // A new leader keeps the member that is already taking backups.
         let current = chosen ?? cluster.reports.keys.first { cluster.recentReport(of: $0)?.backup != nil }
         if current == nil || candidates.contains(where: { $0.number == current }) { assigneeSeenAt = clock.now }
         let isLost = clock.now - assigneeSeenAt > Self.reassignmentDelay
@@ -77,17 +77,17 @@ package final class BackupRota: NodeComponent {
 
     private func hasKey(_ ids: [String]?) -> Bool { lastKnown?.key.flatMap { ids?.contains($0) } ?? true }
 
-    /// The member whose turn it is sees the request in this one's reports, and so does the next, if that one fails.
+    /// Requests a backup. The request travels in this node's reports, so it survives a change of the assigned member.
     package func ask() async throws(AdministrationError) -> BackupStatus {
         guard configuration.backup.destination != nil else {
             throw .refused(reason: "there is no backup.destination in this node's configuration")
         }
-        // The turn may just be going to another member, which has to say so first.
+        // During a reassignment, there is no backup status until the new member has reported.
         _ = try? await clock.wait(upTo: Self.statusTimeout) { status != nil }
         guard assignee != nil, let status else {
             throw .unavailable(reason: "no member can make a backup now; see `wolfscale members`", retryAfterSeconds: 5)
         }
-        // With the log behind it, the one that is being made has this moment, too.
+        // A backup in progress satisfies the request, because the archived log extends it to the present.
         guard status.copyingMB == nil else { return status }
         request = (Int64(clock.date.timeIntervalSince1970 * 1_000), status.lastCopy)
         peers.sendReport()
@@ -95,21 +95,20 @@ package final class BackupRota: NodeComponent {
     }
 }
 
-/// Who makes the backups: one member at a time. The leader decides, and chooses the same one for as long as it can.
+/// The leader's rule for choosing the one member that takes backups. It keeps the current member where possible.
 enum BackupAssignment {
     struct Candidate: Sendable, Equatable {
         var number: NodeNumber
-        /// Copying a leader costs its clients something.
+        /// Followers are preferred, because backing up the primary slows its clients down.
         var isPrimary: Bool
         /// Whether the member has the key that the destination uses.
         var hasKey = true
     }
 
-    /// - Parameters:
-    ///   - candidates: Members that have a destination and a database that does its job.
-    ///   - current: Who makes them now, unless that member has been missing among the candidates for long.
+    /// - Parameter candidates: The members that have a backup destination and a healthy database.
+    /// - Parameter current: The assigned member; nil if it has not been a candidate for too long.
     static func choose(_ candidates: [Candidate], current: NodeNumber?) -> NodeNumber? {
-        // A copy may take hours, and is not given up because of a moment.
+        // A backup may take hours, so a brief outage of its member does not cancel it.
         if let current, !candidates.contains(where: { $0.number == current }) { return current }
         let able = candidates.contains(where: \.hasKey) ? candidates.filter(\.hasKey) : candidates
         let followers = able.filter { !$0.isPrimary }

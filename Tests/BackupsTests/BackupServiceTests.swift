@@ -1,0 +1,154 @@
+import APIModel
+import ClusterCore
+import Config
+import ControlPlaneSupport
+import Foundation
+import Jobs
+import MariaDBClient
+import Platform
+import Reconciler
+import Replication
+import Testing
+import WANLink
+
+@testable import Backups
+@testable import MariaDBServer
+
+/// Scheduling, failures and requests of backups, in virtual time.
+@Suite(.timeLimit(.minutes(1))) @NodeLoop struct BackupServiceTests {
+    @Test func aFailedBackupIsReportedAndRetriedAfterItsBackoff() async throws {
+        try await BackupHost.with { host in
+            host.database.failure = "disk error"
+            await host.run(seconds: 2)
+            #expect(host.coordinator.status?.failure == "the database could not be copied: disk error")
+            #expect(host.service.failures == 1)
+
+            host.database.failure = nil
+            await host.run(seconds: 58)
+            #expect(host.database.attempts == 1)
+            #expect(host.coordinator.status?.failure != nil && host.coordinator.status?.lastCopy == nil)
+
+            await host.run(seconds: 4)
+            let status = try #require(host.coordinator.status)
+            #expect(host.database.attempts == 2 && status.failure == nil && status.restorableSince != nil)
+            let catalog = try host.service.configuration.openBackups()
+            #expect(try RestorePoint.find(.latest, in: catalog).copy.id == status.lastCopy)
+        }
+    }
+
+    @Test func aRequestSkipsTheBackoffOnce() async throws {
+        try await BackupHost.with { host in
+            host.database.failure = "disk error"
+            await host.run(seconds: 2)
+            _ = try await host.coordinator.ask()
+            await host.run(seconds: 10)
+            #expect(host.database.attempts == 2 && host.service.failures == 2)
+        }
+    }
+
+    @Test func archivingResumesWhenTheDestinationIsBack() async throws {
+        try await BackupHost.with { host in
+            await host.run(seconds: 3)
+            let archivedAt = try #require(host.coordinator.status?.loggedAt)
+            try FileManager.default.moveItem(atPath: host.folder, toPath: host.folder + ".unmounted")
+            await host.run(seconds: 6)
+            try FileManager.default.moveItem(atPath: host.folder + ".unmounted", toPath: host.folder)
+            #expect(host.coordinator.status?.failure?.contains("mounted") == true)
+            await host.run(seconds: 6)
+            #expect(host.coordinator.status?.failure == nil && host.coordinator.status?.loggedAt != archivedAt)
+            #expect(host.database.attempts == 1)
+        }
+    }
+
+    @Test func aRequestForABackupLastsUntilThereIsANewOne() async throws {
+        try await TestCluster.with {
+            $0.backup.destination = "/nonexistent"
+        } _: { cluster in
+            let leader = try await cluster.startServers()
+            let follower = try #require(cluster.nodes.first { $0 !== leader })
+            let coordinator = BackupRota(leader.environment)
+            leader.onReconcile = coordinator.runPeriodicTasks
+            @NodeLoop func reportBackup(_ id: String) async {
+                follower.onReport = { report in
+                    (report.canMakeBackups, report.backup) = (true, BackupStatus())
+                    report.backup?.lastCopy = id
+                }
+                await cluster.clock.run(for: .seconds(2))
+            }
+            // The follower's clock is far ahead.
+            await reportBackup("20991231-120000")
+            _ = try await coordinator.ask()
+            await reportBackup("20991231-120000")
+            #expect(coordinator.requests.count == 1)
+            await reportBackup("20991231-120100")
+            #expect(coordinator.requests.isEmpty)
+        }
+    }
+}
+
+/// The only member of a cluster, which backs up into a temporary folder.
+@NodeLoop private struct BackupHost {
+    let clock: VirtualClock
+    let folder: String
+    let database: FakeJobDatabase
+    let coordinator: BackupRota
+    let service: BackupService
+
+    static func with(_ test: @NodeLoop (BackupHost) async throws -> Void) async throws {
+        // In memory, because each stored object is synced.
+        let folder = "/dev/shm/wolfscale-backups-\(UUID())"
+        try DurableFile.makeDirectory(folder)
+        defer { try? FileManager.default.removeItem(atPath: folder) }
+        try await TestCluster.with(TestCluster.voters(1)) {
+            ($0.backup.destination, $0.backup.logIntervalSeconds) = (folder, 5)
+        } _: { cluster in
+            let environment = try await cluster.startServers().environment
+            let (database, coordinator) = (FakeJobDatabase(), BackupRota(environment))
+            let service = try #require(BackupService(environment, database, coordinator))
+            coordinator.own = service
+            try await test(
+                BackupHost(
+                    clock: cluster.clock, folder: folder, database: database, coordinator: coordinator, service: service
+                ))
+        }
+    }
+
+    /// Reconciles once a second. Virtual time is stopped while jobs work on other threads.
+    func run(seconds: Int) async {
+        for _ in 0..<seconds {
+            coordinator.runPeriodicTasks()
+            await service.scheduler.waitUntilFinished()
+            await service.baseBackup.job.waitUntilFinished()
+            await clock.run(for: .seconds(1))
+        }
+    }
+}
+
+@NodeLoop private final class FakeJobDatabase: JobDatabase {
+    let isPrimary = true
+    let isFitForBackup = true
+    let login = SQLConfiguration(address: .unix("/nonexistent"), user: "", password: "")
+    let runner: SQLRunner? = nil
+    let versionText: String? = "11.4.5"
+    let disabledEvents: [String]? = []
+    /// The error with which copies end.
+    var failure: String?
+    private var sockets: [Descriptor] = []
+
+    deinit { for socket in sockets { socket.close() } }
+
+    var attempts: Int { sockets.count }
+
+    func openBackupCopy(isSpooled: Bool) -> CopyStream {
+        let messages: [CopyMessage] = [
+            .begin(CopyBeginning(dataBytes: 3, version: "11.4.5")), .data([1, 2, 3]),
+            failure.map { .failed(reason: $0) } ?? .end(CopyEnd(wasPrimary: true)),
+        ]
+        do {
+            let (donor, receiver) = try Descriptor.socketPair()
+            sockets.append(donor)
+            for message in messages { try donor.write(CopyCodec.encode(message)) }
+            return .socket(receiver.number)
+        } catch { return .refused("\(error)") }
+    }
+}
