@@ -1,5 +1,5 @@
-import ClusterCore
 import APIModel
+import ClusterCore
 import Testing
 
 @testable import MariaDBServer

@@ -158,11 +158,14 @@ final class Rebuild: NodeComponent {
         let receiver = try database.copyReceiver()
         transfer.withLock { $0 = RebuildProgress(donor: donor.id) }
         hasDonorBegun = false
+        let isRetry = hasStoppedServer
         do { try await install(from: donor, with: receiver, through: lsn, stop: stop) } catch {
             failedDonors = failedDonors.filter { $0 != donor.number } + [donor.number]
             let phase = transfer.withLock { $0?.phase }
             if !Task.isCancelled, phase == .preparing { ineffectiveCopies.couldNotPrepare("\(error)") }
-            if isDonorBusy {
+            // A reported failure ends `wolfscale rebuild`. One interrupted transfer, as when the donor changes its
+            // role, is not reported, because the request stays and another donor can serve it.
+            if isDonorBusy || (requested != nil && phase == .copying && !isRetry) {
                 logger.notice("the copy is tried again: \(error)")
                 transfer.withLock { $0 = nil }
             } else {
