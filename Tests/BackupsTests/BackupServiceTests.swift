@@ -102,9 +102,11 @@ import WANLink
         try await TestCluster.with(TestCluster.voters(1)) {
             ($0.backup.destination, $0.backup.logIntervalSeconds) = (folder, 5)
         } _: { cluster in
-            let environment = try await cluster.startServers().environment
-            let (database, coordinator) = (FakeJobDatabase(), BackupRota(environment))
-            let service = try #require(BackupService(environment, database, coordinator))
+            let node = try await cluster.startServers()
+            // The node stays leader without Raft's timer, whose ticks would take most of the test's time.
+            node.consensus.stop()
+            let (database, coordinator) = (FakeJobDatabase(), BackupRota(node.environment))
+            let service = try #require(BackupService(node.environment, database, coordinator))
             coordinator.own = service
             try await test(
                 BackupHost(
