@@ -1,12 +1,12 @@
 import APIModel
+import ClusterCore
 import Testing
 
 @testable import MariaDBServer
 
 @Suite struct RebuildProgressTests {
     @Test func theRateIsThatOfTheLastSeconds() {
-        let start = ContinuousClock.now
-        func after(_ seconds: Int) -> ContinuousClock.Instant { start.advanced(by: .seconds(seconds)) }
+        func after(_ seconds: Int) -> Instant { .zero + .seconds(seconds) }
         var progress = RebuildProgress(donor: "db1")
         progress.begin(2_000_000)
         for second in 0...30 { progress.copied(UInt64(second) * 40_000, at: after(second)) }

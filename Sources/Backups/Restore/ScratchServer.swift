@@ -1,29 +1,43 @@
 import Config
-import Dispatch
 import Foundation
-import Glibc
 import MariaDBServer
 import Platform
 import Synchronization
 
-/// A node of its own in a folder of its own, for as long as a command runs. Ctrl-C, SIGTERM and a lost terminal end it, too.
+/// A temporary agent and database in their own folder. They are removed when the command ends or gets SIGINT, SIGTERM
+/// or SIGHUP.
 package final class ScratchServer: Sendable {
     let folder: String
     private let agent = Mutex<pid_t?>(nil)
     private let signals = Mutex<[any DispatchSourceSignal]>([])
-    /// What else there is to tidy up after an interruption.
+    /// The caller's additional cleanup after a signal.
     private let cleanUp = Mutex<@Sendable () -> Void>({})
-    private let isInterrupted = Mutex(false)
+    private let isInterrupted = Atomic(false)
 
-    init(folder: String) {
-        self.folder = folder
-        // The command may wait for a program or for the database, so it cannot clean up itself.
+    /// - Parameter folder: The parent folder of scratch servers. Leftovers of killed commands are removed from it.
+    package init(in folder: String) throws(CommandFailure) {
+        // The path must be absolute, because the scratch agent may have another working directory.
+        let folder = URL(fileURLWithPath: folder).standardizedFileURL.path
+        if !FileManager.default.fileExists(atPath: folder) {
+            try DurableFile.makeDirectory(folder)
+            // The agent's user needs access too, for its scheduled trial restores.
+            DurableFile.giveToOwnerOfFolder(folder)
+        }
+        Self.removeLeftovers(in: folder)
+        let own = "\(folder)/\(getpid())"
+        guard !FileManager.default.fileExists(atPath: own) else {
+            throw CommandFailure("\(own) exists; move it away, or name another folder")
+        }
+        try DurableFile.makeDirectory(own)
+        try DurableFile.write("", to: own + Self.marker)
+        self.folder = own
+        // Signals are handled on another thread, because the command may be blocked on a subprocess or a query.
         signals.withLock { signals in
             signals = [SIGINT, SIGTERM, SIGHUP].map { number in
                 signal(number, SIG_IGN)
                 let source = DispatchSource.makeSignalSource(signal: number, queue: .global())
                 source.setEventHandler { [self] in
-                    isInterrupted.withLock { $0 = true }
+                    isInterrupted.store(true, ordering: .releasing)
                     cleanUp.withLock { $0 }()
                     removeAll()
                     exit(128 + number)
@@ -34,32 +48,13 @@ package final class ScratchServer: Sendable {
         }
     }
 
-    /// - Parameter folder: Of all scratch servers of one kind. Removes what killed commands have left there.
-    package convenience init(in folder: String) throws(CommandFailure) {
-        // The agent there may have another working directory.
-        let folder = URL(fileURLWithPath: folder).standardizedFileURL.path
-        if !FileManager.default.fileExists(atPath: folder) {
-            try DurableFile.makeDirectory(folder)
-            // The agent's own trials use the folder too.
-            DurableFile.giveToOwnerOfFolder(folder)
-        }
-        Self.removeLeftovers(in: folder)
-        let own = "\(folder)/\(getpid())"
-        guard !FileManager.default.fileExists(atPath: own) else {
-            throw CommandFailure("\(own) exists; move it away, or name another folder")
-        }
-        try DurableFile.makeDirectory(own)
-        try DurableFile.write("", to: own + Self.marker)
-        self.init(folder: own)
-    }
-
     /// Only folders with this file are ever removed as leftovers.
     private static let marker = "/.wolfscale-scratch"
 
     package func whenInterrupted(_ body: @escaping @Sendable () -> Void) { cleanUp.withLock { $0 = body } }
 
     private static func removeLeftovers(in folder: String) {
-        for name in FileManager.default.subpathsOfFolder(folder) {
+        for name in (try? FileManager.default.contentsOfDirectory(atPath: folder)) ?? [] {
             guard let command = pid_t(name), command == getpid() || (kill(command, 0) != 0 && errno == ESRCH) else {
                 continue
             }
@@ -69,7 +64,7 @@ package final class ScratchServer: Sendable {
             let agent = ServerProcess.adopt(pidFile: old + "/agent.pid", marker: old + "/wolfscale.toml")
             let database = ServerProcess.adopt(
                 pidFile: ServerPaths(dataDirectory: old).pidFile, marker: ServerPaths(dataDirectory: old).marker)
-            // The agent first: it would start the database again.
+            // The agent is killed first, or it would restart the database.
             for process in [agent, database].compactMap({ $0 }) {
                 process.signal(SIGKILL)
                 let deadline = ContinuousClock.now + .seconds(10)
@@ -81,7 +76,7 @@ package final class ScratchServer: Sendable {
         }
     }
 
-    /// Starts an agent with the configuration that lies in the folder.
+    /// Starts an agent with the configuration file in the scratch folder.
     func start() throws -> pid_t {
         try agent.withLock { agent in
             let arguments = [AgentVersion.executable, "start", "--config", folder + "/wolfscale.toml"]
@@ -92,11 +87,11 @@ package final class ScratchServer: Sendable {
         }
     }
 
-    /// Ends the agent, and its server with it, and deletes the folder.
+    /// Stops the scratch agent and its server, and deletes the folder.
     package func remove() {
         removeAll()
-        // The command notices the end of the agent, and comes here as well. Whoever tidies up ends it.
-        while isInterrupted.withLock({ $0 }) { sleep(1) }
+        // After a signal, the command must wait here until the signal handler has cleaned up and exits the process.
+        while isInterrupted.load(ordering: .acquiring) { sleep(1) }
     }
 
     private func removeAll() {
@@ -115,19 +110,12 @@ package final class ScratchServer: Sendable {
     private func deleteFolder() {
         let files = FileManager.default
         var failure: (any Error)?
-        // The command may be writing into it until it ends.
+        // Deleting is retried, because an interrupted command may still be writing into the folder.
         for _ in 0..<10 where files.fileExists(atPath: folder) {
             do { try files.removeItem(atPath: folder) } catch { failure = error }
         }
         guard files.fileExists(atPath: folder), let failure else { return }
         let text = "cannot remove \(folder): \(failure.localizedDescription). Remove it by hand\n"
         FileHandle.standardError.write(Data(text.utf8))
-    }
-}
-
-extension FileManager {
-    /// The names in a folder; none if it cannot be read.
-    fileprivate func subpathsOfFolder(_ path: String) -> [String] {
-        do { return try contentsOfDirectory(atPath: path) } catch { return [] }
     }
 }

@@ -1,59 +1,40 @@
 import ClusterCore
 import Foundation
 
-/// What is known of a copy in a store. It is written last, so a copy with a record is whole.
+/// The metadata of a base backup. It is written last, so a backup with a record is complete.
 package struct BackupRecord: Codable, Sendable, Equatable {
-    /// When it was begun, `20261217-140500` in UTC.
+    /// The backup's start time in UTC, such as `20261217-140500`.
     package var id: String
-    /// The log continues after this entry.
+    /// The log entry after which a restore of this backup starts replaying.
     var position: LogPosition
-    /// The transactions through that entry.
+    /// The GTID state at ``position``.
     var state: GTIDState
     /// The copy may hold entries after ``position``, and none after this one.
     var end: LSN
     var endState: GTIDState
     var finishedAt: Date
-    /// When the entry ``end`` was written, by the leader's clock; earlier releases did not note it.
+    /// When the entry ``end`` was written, by the leader's clock; earlier releases did not record it.
     var endTime: Date?
     /// How large the data directory was.
     package var dataBytes: UInt64
     package var storedBytes: UInt64
     var parts: Int
-    /// MariaDB's.
+    /// The version of the MariaDB server that was backed up.
     package var version: String
-    /// The member that made it.
+    /// The id of the member that took the backup.
     package var node: String
 
-    init(
-        id: String, position: LogPosition, state: GTIDState, end: LSN, endState: GTIDState, finishedAt: Date,
-        endTime: Date? = nil,
-        content: StoredCopy.Content, version: String, node: String
-    ) {
-        self.id = id
-        self.position = position
-        self.state = state
-        self.end = end
-        self.endState = endState
-        self.finishedAt = finishedAt
-        self.endTime = endTime
-        dataBytes = content.dataBytes
-        storedBytes = content.storedBytes
-        parts = content.parts
-        self.version = version
-        self.node = node
-    }
-
-    /// A cluster that was recovered without its majority begins a new era, and its log differs from there on. Then the data is copied
-    /// anew, and only the log of the same era follows a copy.
+    /// A forced recovery starts a new era, in which the log diverges and a new base backup is taken. A backup can be
+    /// continued only with the log of its own era.
     var era: UInt64 { position.term.era }
 
-    /// The first moment that can be restored from it. What it held before its end is not known.
+    /// The earliest time that can be restored from this backup. Its content at times before it finished is unknown.
     var sinceTime: Date {
-        // In whole seconds, as people name them, and never too early.
+        // Rounded up, because administrators give restore targets in whole seconds.
         Date(timeIntervalSince1970: (endTime ?? finishedAt.addingTimeInterval(1)).timeIntervalSince1970.rounded(.up))
     }
 
-    /// The same, as `--to` takes it.
+    /// The earliest restorable time, in the format of `--to`.
     package var since: String { sinceTime.formatted(.iso8601) }
 
     static func id(at time: Date) -> String { format.string(from: time) }
@@ -68,53 +49,42 @@ package struct BackupRecord: Codable, Sendable, Equatable {
     }
 }
 
-/// A piece of the log in a store.
-struct LogPiece: Sendable, Equatable, Comparable {
+/// How far the log is stored. It reveals missing pieces at the end, and extends the restorable time while nobody writes.
+struct StoredLogEnd: Codable, Sendable, Equatable {
     var era: UInt64
-    var first: LSN
-    var last: LSN
+    var lsn: LSN
+    var time: Date
+}
 
-    init(era: UInt64, first: LSN, last: LSN) {
-        self.era = era
-        self.first = first
-        self.last = last
+/// The last successful trial restore. The record is stored with the backups.
+struct TrialRestoreRecord: Codable, Sendable, Equatable {
+    /// When the trial began.
+    var at: Date
+    var copy: String
+    var node: String
+}
+
+/// The history of which scheduled events (`CREATE EVENT`) were disabled. A follower's backup does not show that,
+/// because all its events are `SLAVESIDE_DISABLED`.
+struct DisabledEvents: Codable, Equatable {
+    struct Change: Codable, Equatable {
+        var era: UInt64
+        /// The last entry that had been archived when the change was noticed.
+        var after: LSN
+        /// The disabled events, as `schema.name`.
+        var names: [String]
     }
 
-    static let folder = "log/"
+    private static let changesMax = 1_000
+    /// The changes to the set of disabled events, the oldest first.
+    private var changes: [Change] = []
 
-    var name: String { Self.folder + "\(era)-" + Self.padded(first) + "-" + Self.padded(last) }
-
-    init?(name: String) {
-        let parts = name.dropFirst(Self.folder.count).split(separator: "-")
-        guard name.hasPrefix(Self.folder), parts.count == 3, let era = UInt64(parts[0]), let first = UInt64(parts[1]),
-            let last = UInt64(parts[2]),
-            first <= last
-        else { return nil }
-        (self.era, self.first, self.last) = (era, LSN(first), LSN(last))
+    mutating func record(_ change: Change) {
+        if changes.last?.names != change.names { changes = changes.suffix(Self.changesMax - 1) + [change] }
     }
 
-    private static func padded(_ lsn: LSN) -> String {
-        let text = "\(lsn.rawValue)"
-        return String(repeating: "0", count: max(0, 20 - text.count)) + text
-    }
-
-    static func < (a: LogPiece, b: LogPiece) -> Bool { (a.era, a.first, a.last) < (b.era, b.first, b.last) }
-
-    /// How far the pieces reach from `start` on without a gap. Pieces may overlap, when two members wrote them.
-    static func end(of pieces: [LogPiece], from start: LSN) -> LSN {
-        var end = start
-        for piece in pieces.sorted() where piece.first <= end.next { end = max(end, piece.last) }
-        return end
-    }
-
-    /// Behind which entry to go on, so that the log has no gap from the oldest copy on. What is missing there may be purged; then the next
-    /// copy counts.
-    ///
-    /// - Parameters:
-    ///   - copies: Where the copies begin, ascending.
-    ///   - log: The first entry that can still be stored.
-    static func continuation(of pieces: [LogPiece], from copies: [LSN], log first: LSN) -> LSN? {
-        let ends = copies.map { end(of: pieces, from: $0) }
-        return ends.first { $0.next >= first } ?? ends.last
+    /// The events that were disabled at `lsn`; nil if the history does not reach back that far.
+    func names(at lsn: LSN, era: UInt64) -> [String]? {
+        changes.last { ($0.era, $0.after) <= (era, lsn) }?.names
     }
 }

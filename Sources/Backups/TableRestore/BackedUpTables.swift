@@ -2,18 +2,18 @@ import ClusterCore
 import DataTransfer
 import MariaDBClient
 
-/// What a restored server has of the tables that are wanted, and how they are made elsewhere. The server is thrown away afterwards, so
-/// definitions are adapted there: MariaDB itself then writes them down.
+/// Finds the requested tables on the scratch server, and generates the DDL that recreates them in the cluster. That
+/// server is discarded afterwards, so tables are altered there and MariaDB prints the resulting statements.
 struct BackedUpTables {
-    enum Kind: Equatable {
+    enum TableType: Equatable {
         case table, versioned, sequence, view
 
         var hasRows: Bool { self == .table || self == .versioned }
     }
 
-    struct Item: Equatable {
+    struct Table: Equatable {
         var name: TableName
-        var kind: Kind
+        var kind: TableType
         var bytes: UInt64
     }
 
@@ -22,7 +22,7 @@ struct BackedUpTables {
 
     private static let scratch = "wolfscale_restore"
 
-    func find() throws -> [Item] {
+    func find() throws -> [Table] {
         switch request.selection {
         case .schema(let schema):
             let items = try items(in: schema)
@@ -43,14 +43,14 @@ struct BackedUpTables {
                 }
                 guard item.kind.hasRows else {
                     throw CopyError(
-                        "\(name) is no table but a \(item.kind); restore its whole schema: --schema \(name.schema)")
+                        "\(name) is a \(item.kind), not a table; restore its whole schema: --schema \(name.schema)")
                 }
                 return item
             }
         }
     }
 
-    private func items(in schema: String) throws(SQLError) -> [Item] {
+    private func items(in schema: String) throws(SQLError) -> [Table] {
         try session.execute(
             """
             SELECT TABLE_NAME, TABLE_TYPE, COALESCE(DATA_LENGTH + INDEX_LENGTH, 0) FROM information_schema.TABLES \
@@ -58,26 +58,26 @@ struct BackedUpTables {
             """, [.string(schema)]
         ).rows.compactMap { row in
             guard let name = row[0] else { return nil }
-            let kind: Kind =
+            let kind: TableType =
                 switch row[1] {
                 case "VIEW": .view
                 case "SEQUENCE": .sequence
                 case "SYSTEM VERSIONED": .versioned
                 default: .table
                 }
-            return Item(
+            return Table(
                 name: TableName(schema: schema, name: name), kind: kind, bytes: row[2].flatMap { UInt64($0) } ?? 0)
         }
     }
 
-    // MARK: Definitions
+    // MARK: DDL statements
 
     func definition(ofSchema schema: String, as name: String) throws(SQLError) -> String {
         let shown = try session.query("SHOW CREATE DATABASE \(SQLSession.quoted(schema))").rows.first ?? []
         return Self.renamed((shown.count > 1 ? shown[1] : nil) ?? "", "DATABASE", schema, SQLSession.quoted(name))
     }
 
-    func definition(of item: Item, as name: TableName) throws(SQLError) -> String {
+    func definition(of item: Table, as name: TableName) throws(SQLError) -> String {
         var source = item.name
         if request.areCopies, item.kind != .sequence {
             if case .tables = request.selection {
@@ -90,7 +90,7 @@ struct BackedUpTables {
         try session.query("USE \(SQLSession.quoted(source.schema))")
         let statement = try CreateTableStatement.read(source.quoted, isSequence: item.kind == .sequence, session)
         let text = Self.renamed(statement, kind, source.name, name.quoted)
-        // Sequences are named with their schema, and come along with it.
+        // Column defaults name sequences with their schema, and the sequences are restored into the new one.
         guard case .schema = request.selection else { return text }
         return text.replacing(
             "nextval(\(SQLSession.quoted(item.name.schema)).", with: "nextval(\(SQLSession.quoted(name.schema)).")
@@ -101,7 +101,7 @@ struct BackedUpTables {
         return statement.hasPrefix(head) ? "CREATE \(kind) \(new)" + statement.dropFirst(head.count) : statement
     }
 
-    /// MariaDB leaves them out of such a copy.
+    /// Creates an empty table of the same structure. `CREATE TABLE … LIKE` omits the foreign keys.
     private func withoutForeignKeys(_ table: TableName) throws(SQLError) -> TableName {
         let copy = TableName(schema: Self.scratch, name: table.name)
         try session.query("CREATE DATABASE IF NOT EXISTS \(Self.scratch)")
@@ -119,18 +119,19 @@ struct BackedUpTables {
         for key in keys { try session.query("ALTER TABLE \(table.quoted) DROP FOREIGN KEY \(SQLSession.quoted(key))") }
     }
 
-    func nextValue(of sequence: Item) throws(SQLError) -> String {
+    func nextValue(of sequence: Table) throws(SQLError) -> String {
         try session.query("SELECT next_not_cached_value FROM \(sequence.name.quoted)").scalar ?? "1"
     }
 
     // MARK: Triggers, views and routines
 
-    /// Beside the live data, only views: triggers and events of a copy would change live tables.
+    /// The triggers, views, routines and events to restore. A restore under a new name gets only views, because its
+    /// triggers and events would modify live tables.
     ///
-    /// - Parameter note: Is told what is left out.
-    func programs(_ note: @escaping (String) -> Void) throws(SQLError) -> [DatabaseObject] {
+    /// - Parameter skipped: Called with the name of each object that is left out, and the reason.
+    func programs(_ skipped: @escaping (String, String) -> Void) throws(SQLError) -> [DatabaseObject] {
         func reader(of schema: String) -> ObjectReader {
-            ObjectReader(source: session, includes: { $0 == schema }) { note("not restored: \($0): \($1.message)") }
+            ObjectReader(source: session, includes: { $0 == schema }) { skipped($0, $1.message) }
         }
         switch request.selection {
         case .tables(let names):
@@ -140,13 +141,11 @@ struct BackedUpTables {
             return triggers
         case .schema(let schema):
             let programs = try reader(of: schema).programs()
-            guard request.areCopies else { return try programs + reader(of: schema).events() }
-            let new = request.newName(of: TableName(schema: schema, name: "")).schema
+            guard let new = request.newSchema else { return try programs + reader(of: schema).events() }
             var views: [DatabaseObject] = []
             for var view in programs where view.name.hasPrefix("view ") {
                 if view.statement.contains(SQLSession.quoted(schema) + ".") {
-                    note(
-                        "not restored: \(view.name): it also names another schema, so it would read the present tables")
+                    skipped(view.name, "it also names another schema, so it would read the present tables")
                     continue
                 }
                 view.settings[0] = "USE \(SQLSession.quoted(new))"

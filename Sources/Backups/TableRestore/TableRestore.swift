@@ -7,7 +7,7 @@ import Synchronization
 /// Copies tables from a restored server into the running cluster, as an ordinary client of the leader. Existing tables stay as they
 /// are.
 package final class TableRestore: Sendable {
-    package struct Table: Codable, Equatable, Sendable {
+    package struct TableResult: Codable, Equatable, Sendable {
         package var table: String
         package var restoredAs: String
         package var rows: UInt64
@@ -18,7 +18,8 @@ package final class TableRestore: Sendable {
         }
     }
 
-    private enum Created: Equatable, CustomStringConvertible {
+    /// An object that the restore has created in the cluster, and drops again if it does not finish.
+    private enum CreatedObject: Equatable, CustomStringConvertible {
         case table(TableName)
         case sequence(TableName)
         case schema(String)
@@ -33,15 +34,15 @@ package final class TableRestore: Sendable {
     }
 
     package struct Result: Codable, Sendable {
-        package var tables: [Table] = []
-        /// What came back in another form, or not at all.
+        package var tables: [TableResult] = []
+        /// Messages about objects that could not be restored.
         package var notes: [String] = []
     }
 
     private let request: RestoredTables
     private let cluster: SQLConfiguration
-    /// What an interrupted restore takes back, the last one first.
-    private let created = Mutex<[Created]>([])
+    /// The objects that an interrupted restore drops, in reverse order.
+    private let created = Mutex<[CreatedObject]>([])
     private let writers = Mutex<RowWriters?>(nil)
     private let undoing = NSLock()
 
@@ -50,20 +51,16 @@ package final class TableRestore: Sendable {
         self.cluster = cluster
     }
 
-    // MARK: Before the work
+    // MARK: Preflight checks
 
-    /// Finds out what would be in the way, before hours of work.
+    /// Checks that the target names are free, before hours are spent on restoring the backup.
     package func check() throws {
         let session = try connect()
         defer { session.close() }
         switch request.selection {
         case .tables(let tables): for table in tables { try requireFree(request.newName(of: table), session) }
-        case .schema(let schema): try requireEmptySchema(newSchema(of: schema), session)
+        case .schema(let schema): try requireEmptySchema(request.newSchema ?? schema, session)
         }
-    }
-
-    private func newSchema(of schema: String) -> String {
-        request.newName(of: TableName(schema: schema, name: "")).schema
     }
 
     private func requireFree(_ table: TableName, _ session: SQLSession) throws {
@@ -84,14 +81,16 @@ package final class TableRestore: Sendable {
     }
 
     private func requireEmptySchema(_ schema: String, _ session: SQLSession) throws {
-        let count = try session.execute(
-            "SELECT COUNT(*) FROM information_schema.TABLES WHERE TABLE_SCHEMA = ?", [.string(schema)]
-        ).scalar
-        guard count == "0" else {
+        guard try Self.isEmpty(schema, session) else {
             throw CopyError(
                 "the schema \(schema) has tables, and nothing is overwritten. Add --as with the name of a new schema, as --as \(schema)_old"
             )
         }
+    }
+
+    private static func isEmpty(_ schema: String, _ session: SQLSession) throws(SQLError) -> Bool {
+        let query = "SELECT COUNT(*) FROM information_schema.TABLES WHERE TABLE_SCHEMA = ?"
+        return try session.execute(query, [.string(schema)]).scalar == "0"
     }
 
     private func connect() throws(SQLError) -> SQLSession {
@@ -103,18 +102,17 @@ package final class TableRestore: Sendable {
         return try SQLSession(login)
     }
 
-    // MARK: The work
+    // MARK: Restoring
 
-    /// - Parameters:
-    ///   - source: The restored server. Nobody else uses it, and it is thrown away afterwards.
-    ///   - freeBytes: What the smallest disk has for the new tables, as far as it is known.
-    package func run(from source: SQLConfiguration, freeBytes: UInt64, _ say: (String) -> Void) throws -> Result {
+    /// - Parameter source: The scratch server with the restored backup. It may be modified.
+    /// - Parameter freeBytes: The free space for the new tables on the smallest known disk.
+    package func run(from source: SQLConfiguration, freeBytes: UInt64, _ progress: (String) -> Void) throws -> Result {
         let old = try SQLSession(source)
         defer { old.close() }
         let backup = BackedUpTables(session: old, request: request)
         let items = try backup.find()
         let bytes = items.reduce(0) { $0 + $1.bytes }
-        // Once in the tables, and once in the binary log and the cluster's log.
+        // The rows take space twice: in the tables, and in the binlog and the replicated log.
         guard freeBytes > bytes * 2 else {
             throw CopyError(
                 "the tables need about \(bytes * 2 >> 20) MB on each host, and this one has \(freeBytes >> 20) MB free. Make room, and try again"
@@ -130,27 +128,26 @@ package final class TableRestore: Sendable {
                 try create(.sequence(name), by: try backup.definition(of: item, as: name), session)
                 try session.query("DO SETVAL(\(name.quoted), \(try backup.nextValue(of: item)), 0)")
             }
-            result.tables = try copyRows(of: items.filter(\.kind.hasRows), backup, session, source, say)
+            result.tables = try copyRows(of: items.filter(\.kind.hasRows), backup, session, source, progress)
         } catch {
             undo()
-            throw explain(error)
+            guard (error as? SQLError)?.isOutcomeUnknown == true else { throw error }
+            throw CopyError("the connection to the leader was lost during the restore. Run it again (\(error))")
         }
-        // Now the tables are whole, and stay.
+        // The tables are complete, so an interruption no longer drops them.
         created.withLock { $0 = [] }
-        var notes: [String] = []
+        let skipped = { (name: String, reason: String) in result.notes.append("not restored: \(name): \(reason)") }
         do throws(SQLError) {
-            let programs = try backup.programs { notes.append($0) }
-            notes += try createPrograms(programs, session)
-        } catch { notes.append("triggers and views are not restored: \(error)") }
-        result.notes = notes
+            try ObjectWriter(cluster: session) { skipped($0, $1.message) }.create(backup.programs(skipped))
+        } catch { result.notes.append("triggers and views are not restored: \(error)") }
         return result
     }
 
     private func createSchemas(
-        _ items: [BackedUpTables.Item], _ backup: BackedUpTables, _ session: SQLSession
+        _ items: [BackedUpTables.Table], _ backup: BackedUpTables, _ session: SQLSession
     ) throws(SQLError) {
         for schema in Set(items.map(\.name.schema)).sorted() {
-            let new = newSchema(of: schema)
+            let new = request.newSchema ?? schema
             let known = try session.execute(
                 "SELECT 1 FROM information_schema.SCHEMATA WHERE SCHEMA_NAME = ?", [.string(new)])
             guard known.rows.isEmpty else { continue }
@@ -158,20 +155,20 @@ package final class TableRestore: Sendable {
         }
     }
 
-    private func create(_ what: Created, by statement: String, _ session: SQLSession) throws(SQLError) {
-        // An interruption may come before the answer.
+    private func create(_ what: CreatedObject, by statement: String, _ session: SQLSession) throws(SQLError) {
+        // The object is recorded first, because a signal may arrive before the server's response.
         created.withLock { $0.append(what) }
         do throws(SQLError) { try session.query(statement) } catch {
-            // If it exists, it is somebody else's.
+            // If the server refused the statement, an object of that name is not ours to drop.
             if error.kind == .server { created.withLock { $0.removeAll { $0 == what } } }
             throw error
         }
     }
 
     private func copyRows(
-        of items: [BackedUpTables.Item], _ backup: BackedUpTables, _ session: SQLSession, _ source: SQLConfiguration,
-        _ say: (String) -> Void
-    ) throws -> [Table] {
+        of items: [BackedUpTables.Table], _ backup: BackedUpTables, _ session: SQLSession, _ source: SQLConfiguration,
+        _ progress: (String) -> Void
+    ) throws -> [TableResult] {
         guard !items.isEmpty else { return [] }
         var login = source
         login.initStatements += TableRows.settings
@@ -182,8 +179,8 @@ package final class TableRestore: Sendable {
         defer { writers.close() }
         let total = items.reduce(0) { $0 + $1.bytes }
         var (sent, written): (UInt64, UInt64) = (0, 0)
-        var said = ContinuousClock.now
-        var tables: [Table] = []
+        var reportedAt = ContinuousClock.now
+        var tables: [TableResult] = []
         var renames: [String] = []
         for item in items {
             let new = request.newName(of: item.name)
@@ -194,50 +191,31 @@ package final class TableRestore: Sendable {
             ) { statement in
                 try writers.write(statement)
                 sent += UInt64(statement.count)
-                guard ContinuousClock.now - said > .seconds(5) else { return }
-                said = .now
-                say(
+                guard ContinuousClock.now - reportedAt > .seconds(5) else { return }
+                reportedAt = .now
+                progress(
                     "writing \(item.name) into the cluster: \(sent >> 20) MB"
                         + (sent < total ? " of about \(total >> 20)" : ""))
             }
             let count = try writers.finish()
-            tables.append(Table(table: "\(item.name)", restoredAs: "\(new)", rows: count - written))
+            tables.append(TableResult(table: "\(item.name)", restoredAs: "\(new)", rows: count - written))
             written = count
             renames.append("\(unfinished.quoted) TO \(new.quoted)")
         }
-        // All or none.
+        // One statement renames all tables atomically.
         try session.query("RENAME TABLE " + renames.joined(separator: ", "))
         return tables
     }
 
-    /// - Returns: what could not be made.
-    private func createPrograms(_ programs: [DatabaseObject], _ session: SQLSession) throws(SQLError) -> [String] {
-        var notes: [String] = []
-        try ObjectWriter(cluster: session) { notes.append("not restored: \($0): \($1.message)") }.create(programs)
-        return notes
-    }
+    // MARK: Rolling back
 
-    private func explain(_ error: any Error) -> any Error {
-        guard let error = error as? SQLError else { return error }
-        if error.isOutcomeUnknown {
-            return CopyError(
-                "the connection to the leader was lost, so the restore has begun in vain. Run it again (\(error))")
-        }
-        return error
-    }
-
-    // MARK: An end before the end
-
-    /// Takes back what is there of an unfinished restore. From any thread.
+    /// Drops the objects of an unfinished restore. May be called from any thread.
     package func undo() {
-        // The command must not end while an interruption removes things.
+        // The lock keeps the command from exiting while the signal handler is still dropping objects.
         undoing.lock()
         defer { undoing.unlock() }
         writers.withLock { $0?.close() }
-        let created = created.withLock { created in
-            defer { created = [] }
-            return created
-        }
+        let created = created.withLock { exchange(&$0, with: []) }
         guard !created.isEmpty else { return }
         do throws(SQLError) {
             let session = try connect()
@@ -249,15 +227,13 @@ package final class TableRestore: Sendable {
         }
     }
 
-    private static func drop(_ what: Created, _ session: SQLSession) throws(SQLError) {
+    private static func drop(_ what: CreatedObject, _ session: SQLSession) throws(SQLError) {
         switch what {
         case .table(let name): try session.query("DROP TABLE IF EXISTS \(name.quoted)")
         case .sequence(let name): try session.query("DROP SEQUENCE IF EXISTS \(name.quoted)")
         case .schema(let name):
-            // Somebody may use it by now.
-            let tables = try session.execute(
-                "SELECT COUNT(*) FROM information_schema.TABLES WHERE TABLE_SCHEMA = ?", [.string(name)])
-            if tables.scalar == "0" { try session.query("DROP DATABASE IF EXISTS \(SQLSession.quoted(name))") }
+            // Somebody else may have created tables in the new schema meanwhile.
+            if try isEmpty(name, session) { try session.query("DROP DATABASE IF EXISTS \(SQLSession.quoted(name))") }
         }
     }
 }

@@ -1,35 +1,41 @@
 import ClusterCore
 import DataTransfer
+import Jobs
 import Logging
-import NIOCore
 import Platform
 import ReplicatedLog
 import Replication
 import WANLink
 
-/// Gives other members copies of this node's database, one at a time.
+/// Serves copies of this node's database to other members and to backups, one at a time.
 @NodeLoop
-package final class CopyServer: NodeComponent {
-    package let environment: NodeEnvironment
+final class CopyServer: NodeComponent {
+    let environment: NodeEnvironment
     private let driver: DatabaseDriver
     private var donor: CopyDonor?
-    private var sending: Task<Void, Never>?
-    /// Where tables outside InnoDB come and go all the time, one copy is made again, and not all of them for ever.
+    private let sending: Job
+    /// Set after DDL on a non-InnoDB table has invalidated a copy. Later copies tolerate such DDL, or they might be
+    /// retried forever.
     private var acceptsChanges = false
 
-    package init(_ environment: NodeEnvironment, _ driver: DatabaseDriver) {
+    private static let catchUpTimeout = Duration.seconds(60)
+    private static let pollInterval = Duration.seconds(1)
+    private static let flushTimeout = Duration.seconds(10)
+
+    init(_ environment: NodeEnvironment, _ driver: DatabaseDriver) {
         self.environment = environment
         self.driver = driver
+        sending = environment.jobs.makeJob("sending a copy")
     }
 
     /// - Parameter isSpooled: The copy goes to this host's disk first, so that its receiver may be slow.
-    package func open(for id: String, isSpooled: Bool = false) -> CopyStream {
+    func open(for id: String, isSpooled: Bool = false) -> CopyStream {
         guard donor == nil else { return .refused("this node is already giving another member a copy") }
         let ends: (Descriptor, Descriptor)
         do { ends = try Descriptor.socketPair() } catch { return .refused("\(error)") }
         let donor = CopyDonor(over: ends.0)
         self.donor = donor
-        sending = Task { [logger] in
+        sending.start { [self] in
             do {
                 let request = try await BlockingThread.run("copy") { try donor.request() }
                 var prepared: CopyDonor.Source
@@ -39,13 +45,12 @@ package final class CopyServer: NodeComponent {
                 }
                 prepared.isSpooled = prepared.isSpooled || isSpooled
                 logger.notice("sending a copy of the database", metadata: ["to": "\(id)"])
-                let acceptsChanges = self.acceptsChanges
-                try await BlockingThread.run("copy") { [prepared] in
+                try await BlockingThread.run("copy") { [prepared, acceptsChanges] in
                     try donor.send(prepared, as: request, acceptsChanges: acceptsChanges)
                 }
                 logger.notice("the copy of the database is sent", metadata: ["to": "\(id)"])
             } catch {
-                if error as? CopyError == CopyDonor.tablesChanged { self.acceptsChanges = true }
+                if error as? CopyError == CopyDonor.tablesChanged { acceptsChanges = true }
                 logger.warning("could not send a copy of the database to \(id): \(error)")
             }
             self.donor = nil
@@ -53,19 +58,19 @@ package final class CopyServer: NodeComponent {
         return .socket(ends.1.number)
     }
 
-    /// Waits until this node's database holds what the request wants.
+    /// Waits until the local database has applied the requested entry, and checks that it can be a donor.
     private func source(for request: CopyRequest) async throws -> CopyDonor.Source {
-        let deadline = ContinuousClock.now + .seconds(60)
-        // A database that stops applying meanwhile is refused below.
-        while driver.damage == nil, try await !driver.waitUntilApplied(request.through, within: .seconds(1)) {
-            guard .now < deadline else { throw CopyError("the donor's database is too far behind the log") }
+        let deadline = clock.now + Self.catchUpTimeout
+        // The wait ends if the database turns out to be damaged; the copy is then refused.
+        while driver.damage == nil, try await !driver.waitUntilApplied(request.through, within: Self.pollInterval) {
+            guard clock.now < deadline else { throw CopyError("the donor's database is too far behind the log") }
         }
-        do { try await DirtyPages.write(driver.server.administration, within: .seconds(10)) } catch {
-            logger.debug("the copy begins with changes in memory", metadata: ["error": "\(error)"])
+        do { try await DirtyPages.write(driver.server.administration, within: Self.flushTimeout) } catch {
+            logger.debug("cannot flush dirty pages before the copy", metadata: ["error": "\(error)"])
         }
         switch driver.role.state {
         case .primary, .replica:
-            // The member that asks may not have heard of it yet. Its copy would have the same wrong rows.
+            // The requesting member may not know yet that this database is damaged, and would copy the wrong rows.
             if let damage = driver.damage {
                 throw CopyError(
                     "the database of \(identity.nodeID) is damaged, too, and waits for a copy (\(damage)). Another member is asked"
@@ -80,8 +85,8 @@ package final class CopyServer: NodeComponent {
         }
     }
 
-    package func cancel(_ reason: String) {
-        sending?.cancel()
+    func cancel(_ reason: String) {
+        sending.cancel()
         donor?.cancel(reason)
     }
 }

@@ -1,21 +1,21 @@
 import APIModel
-import Foundation
+import ClusterCore
 import Platform
 
-/// How an administrator or the leader wants a database replaced.
-package struct RebuildOptions: Codable, Sendable, Equatable {
+/// The rebuild request that the leader sends to a member.
+struct RebuildOptions: Codable, Sendable, Equatable {
     /// The donor's `node.id`; nil leaves the choice to the agent.
     var from: String?
     var bytesPerSecondMax: Int?
-    /// Nil: an administrator asked for it.
-    package var reason: String?
-    /// Whether the node need not fetch the old part of the log either.
+    /// Why the rebuild is requested; nil if an administrator asked for it.
+    var reason: String?
+    /// Whether the node's log restarts at the leader's position, so that it need not fetch older entries.
     var replacesLog: Bool?
     /// Lets the member acknowledge the request, and recognise it when it is sent again.
     var id: UInt32?
 }
 
-/// How far a copy has come, for the log and for `/status`.
+/// The progress of a rebuild's copy, for the log and for `/status`.
 struct RebuildProgress: Sendable {
     enum Phase: String, Sendable { case asking, copying, preparing }
 
@@ -25,8 +25,11 @@ struct RebuildProgress: Sendable {
     var copiedBytes: UInt64 = 0
     /// Why the last attempt failed.
     var failure: String?
-    /// What had arrived when, for the rate of the last twenty seconds.
-    private var marks: [(at: ContinuousClock.Instant, bytes: UInt64)] = []
+    /// Recent byte counts, from which the transfer rate is computed.
+    private var samples: [(at: ClusterCore.Instant, bytes: UInt64)] = []
+
+    private static let sampleInterval = Duration.seconds(1)
+    private static let rateWindow = Duration.seconds(20)
 
     init(donor: String) { self.donor = donor }
 
@@ -35,31 +38,31 @@ struct RebuildProgress: Sendable {
         totalBytes = bytes
     }
 
-    /// The total is an estimate, and often more than what arrives in the end.
-    mutating func copied(_ bytes: UInt64, at now: ContinuousClock.Instant = .now) {
+    /// Records the bytes received so far. They often end below `totalBytes`, which is an estimate.
+    mutating func copied(_ bytes: UInt64, at now: ClusterCore.Instant) {
         copiedBytes = bytes
-        if marks.last.map({ now - $0.at >= .seconds(1) }) ?? true { marks.append((now, bytes)) }
-        while marks.count > 2, now - marks[1].at >= .seconds(20) { marks.removeFirst() }
+        if samples.last.map({ now - $0.at >= Self.sampleInterval }) ?? true { samples.append((now, bytes)) }
+        while samples.count > 2, now - samples[1].at >= Self.rateWindow { samples.removeFirst() }
     }
 
-    private func bytesPerSecond(at now: ContinuousClock.Instant) -> UInt64 {
-        guard let first = marks.first, now - first.at >= .seconds(1) else { return 0 }
+    private func bytesPerSecond(at now: ClusterCore.Instant) -> UInt64 {
+        guard let first = samples.first, now - first.at >= Self.sampleInterval else { return 0 }
         let seconds = (now - first.at) / .seconds(1)
         return UInt64(Double(copiedBytes - first.bytes) / seconds)
     }
 
-    func record(at now: ContinuousClock.Instant = .now) -> MemberRebuildStatus {
+    func record(at now: ClusterCore.Instant) -> RebuildRecord {
         let left = totalBytes > copiedBytes ? totalBytes - copiedBytes : 0
         let rate = bytesPerSecond(at: now)
-        return MemberRebuildStatus(
+        return RebuildRecord(
             phase: failure == nil ? phase.rawValue : "failed", donor: donor, bytesCopied: copiedBytes,
             bytesTotal: totalBytes, bytesPerSecond: rate,
             secondsLeft: phase == .copying && rate > 0 ? Double(left) / Double(rate) : nil, failure: failure)
     }
 }
 
-extension MemberRebuildStatus {
-    /// `copying from db2: 1,200 of 5,000 MB at 110 MB/s, about 35 s left`
+extension RebuildRecord {
+    /// The progress as text, such as `copying from db2: 1200 of 5000 MB at 110 MB/s, about 35 s left`.
     package var description: String {
         switch phase {
         case "copying":
