@@ -30,6 +30,17 @@ import Testing
         #expect(try SiteCopyFrame.read(from: source) == nil)
     }
 
+    /// Sites with different releases must understand each other.
+    @Test func theBytesOfFramesDoNotChange() throws {
+        let pinned: [(SiteCopyFrame, String)] = [
+            (.objects([]), "420000000b28b52ffd20021100005b5d"), (.rows([1, 2]), "430000000b28b52ffd20021100000102"),
+            (.localRows([1, 2]), "440000000b28b52ffd20021100000102"),
+            (.end(notes: []), "450000000b28b52ffd20021100005b5d"), (.failed("no"), "460000000b28b52ffd20021100006e6f"),
+        ]
+        for (frame, bytes) in pinned { #expect(try frame.encoded().hex == bytes) }
+        #expect(try Self.frames[0].encoded().first == 0x41)
+    }
+
     @Test func aFrameThatWasCutIsNoFrame() throws {
         let bytes = try Self.frames[1].encoded()
         for count in 0..<bytes.count { #expect(try SiteCopyFrame.read(from: Bytes(bytes.prefix(count))) == nil) }

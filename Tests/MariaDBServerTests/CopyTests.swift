@@ -76,6 +76,13 @@ import Testing
         #expect(data == Data(wanted.utf8))
     }
 
+    /// Backups store these bytes.
+    @Test func theBytesOfMessagesDoNotChange() throws {
+        #expect(try CopyCodec.encode(.data([1, 2])).hex == "030000000b28b52ffd20021100000102")
+        #expect(try CopyCodec.encode(.failed(reason: "no")).hex == "05000000026e6f")
+        #expect(try CopyRequest(through: LSN(9)).message() == [1, 0, 0, 0, 13] + Array(#"{"through":9}"#.utf8))
+    }
+
     @Test func aBackupThatFailsAtItsVeryEndIsNoCopy() async throws {
         await #expect(throws: CopyError.self) {
             try await copy(backup: "seq 1 100000; echo 'Error: no privilege' >&2; exit 1")
