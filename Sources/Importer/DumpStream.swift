@@ -59,7 +59,7 @@ final class DumpStream: Sendable {
 
     private func pass(_ output: Descriptor, _ dump: pid_t) throws {
         defer { output.close() }
-        // The statements wait until the dump has said where it stands: nothing is written in vain.
+        // Read ahead until the dump has printed its binlog position, before anything is written to the cluster.
         var head: [UInt8] = []
         while head.count < 1 << 20 {
             let piece = try output.read(upTo: 1 << 16)
@@ -98,7 +98,8 @@ final class DumpStream: Sendable {
         try programs.finish([dump, client])
     }
 
-    /// `-- CHANGE MASTER TO MASTER_LOG_FILE='bin.000003', MASTER_LOG_POS=53754;`
+    /// Extracts `file:offset` from the dump's `CHANGE MASTER TO MASTER_LOG_FILE='bin.000003', MASTER_LOG_POS=53754;`
+    /// line.
     private static func place(in head: [UInt8]) -> String? {
         let text = String(decoding: head, as: UTF8.self)
         guard let match = text.firstMatch(of: /MASTER_LOG_FILE='([^']+)', MASTER_LOG_POS=([0-9]+);/) else { return nil }

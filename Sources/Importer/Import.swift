@@ -12,8 +12,8 @@ import ReplicatedLog
 import Replication
 import WANLink
 
-/// Runs the import of another server's data while this node leads. What there is to do is in the cluster's tables, so the next leader
-/// goes on where this one stopped.
+/// Imports another server's data while this node leads. The import's state is in a replicated table, so the next leader
+/// resumes it.
 @NodeLoop
 package final class Import: NodeComponent {
     package let environment: NodeEnvironment
@@ -70,7 +70,7 @@ package final class Import: NodeComponent {
         job?.cancel()
     }
 
-    /// Nil once the import works again.
+    /// The error of the last attempt; nil once the current attempt makes progress.
     private var currentFailure: String? {
         guard let progress = job?.progress.now, progress.sourcePosition != GTIDPosition() else { return failure }
         return progress.transactions > 0 || progress.behindSince == nil ? nil : failure
@@ -81,7 +81,7 @@ package final class Import: NodeComponent {
         return "the import from \(state.record.source.host) has stopped, and is tried again: \(failure)"
     }
 
-    // MARK: The work
+    // MARK: Running the import
 
     private func runner() throws(SQLError) -> SQLRunner {
         guard let runner = database.runner else {
@@ -111,7 +111,7 @@ package final class Import: NodeComponent {
         do { result = .success(try await BlockingThread.run("import") { try job.run() }) } catch {
             result = .failure(error)
         }
-        // On this server alone; a leader that follows makes its own.
+        // The import account exists only on this server. The next leader creates its own.
         do { try await runner().run { session throws(SQLError) in try account.drop(session) } } catch {
             environment.logger.info("an account is left behind: \(account.login.user)", metadata: ["error": "\(error)"])
         }
@@ -124,7 +124,7 @@ package final class Import: NodeComponent {
         }
     }
 
-    // MARK: What people ask for
+    // MARK: Commands
 
     package func answer(_ request: ImportRequest) async throws(AdministrationError) -> ImportStatus {
         guard database.isPrimary else {
@@ -220,7 +220,7 @@ package final class Import: NodeComponent {
         job?.finish(skippingComparison: skippingComparison)
     }
 
-    /// - Returns: what is left to do for a person.
+    /// Aborts the import, and returns the steps that the administrator must still take.
     private func abort(keepingData: Bool) async throws -> [String] {
         isAborting = true
         defer { isAborting = false }
@@ -266,7 +266,8 @@ package final class Import: NodeComponent {
     }
 }
 
-/// An account for the time of an import. Unlike the agent's own, it cannot write to a server that has become a replica.
+/// A temporary account for an import. Unlike the agent's account, it cannot write to a server that has become a
+/// replica.
 private struct ImportAccount: Sendable {
     let login: SQLConfiguration
     private let name: String
@@ -305,7 +306,7 @@ private struct ImportAccount: Sendable {
     }
 }
 
-/// A secret in a place that others can read.
+/// Encrypts a secret, so that it can be stored in a table that others can read.
 enum SealedText {
     static func seal(_ text: String, key: [UInt8]) -> String {
         Data(SealingKey(Digest.sha256(key)).seal(Array(text.utf8))).base64EncodedString()

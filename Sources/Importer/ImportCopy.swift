@@ -5,10 +5,10 @@ import MariaDBClient
 import Probes
 import Synchronization
 
-/// Copies the source's data with `mariadb-dump`, in several streams that all see the same state.
+/// Copies the source's data with several parallel `mariadb-dump` processes that all see the same snapshot.
 ///
-/// The streams begin while a lock keeps the source's transactions from committing, which takes a moment. Each tells where it stands, so
-/// one that began too late is noticed.
+/// They start during a brief global read lock on the source. Each reports its binlog position, which reveals one that
+/// started too late.
 struct ImportCopy {
     let source: SQLConfiguration
     let cluster: SQLConfiguration
@@ -18,16 +18,16 @@ struct ImportCopy {
     let progress: ImportProgress
 
     private static let streams = 4
-    /// Clients of the source wait at most so long for the lock, and as long again while it is held.
+    /// The limit for acquiring the source's global read lock, and again for holding it. Its clients are blocked
+    /// meanwhile.
     private static let lockSeconds = 2
 
-    /// - Parameters:
-    ///   - state: Gets the databases, and the position from which the source must be followed.
-    ///   - leader: A session there.
+    /// Copies tables, programs and accounts. Records in `state` the databases, and the position from which to follow
+    /// the source.
     func run(_ state: inout ImportTable.State, _ leader: SQLSession) throws {
         let session = try SQLSession(source)
         defer { session.close() }
-        // What an earlier attempt has left.
+        // Drop the databases of an earlier, interrupted copy.
         for name in state.databases { try leader.query("DROP DATABASE IF EXISTS \(SQLSession.quoted(name))") }
         let databases = try session.applicationDatabases().filter(scope.includes)
         state.record.databases = databases
@@ -80,7 +80,7 @@ struct ImportCopy {
         }
     }
 
-    /// The largest first, each to the stream that has least.
+    /// Balances the tables over `count` streams: largest first, each to the stream with the fewest bytes.
     static func divide(_ tables: [Table], into count: Int) -> [[Table]] {
         var parts = [[Table]](repeating: [], count: count)
         var sums = [UInt64](repeating: 0, count: count)
@@ -92,12 +92,12 @@ struct ImportCopy {
         return parts.filter { !$0.isEmpty }
     }
 
-    /// - Returns: where the source stood.
+    /// Copies the tables, and returns the source's GTID position at the snapshot.
     private func copy(_ tables: [Table], _ databases: [String], _ session: SQLSession) throws -> GTIDPosition {
-        // The first stream also makes databases without tables.
+        // There is always a first stream, because it also creates the databases that have no tables.
         var parts = Self.divide(tables.filter { !$0.isView }, into: Self.streams)
         if parts.isEmpty { parts = [[]] }
-        // From 10.11 on, the rows of a table's history can be written.
+        // MariaDB can dump the history of system-versioned tables since 10.11.
         let keepsHistory = (ServerVersion(session.serverVersion)?.series).map { $0 >= .init(10, 11) } ?? false
         let streams = try parts.enumerated().map { index, part in
             let own = Set(part.map(\.description))
@@ -117,7 +117,8 @@ struct ImportCopy {
         return place.position
     }
 
-    /// - Returns: where the source stands, and a session that sees its rows as of then.
+    /// Starts the dumps under a global read lock. Returns the source's binlog position, and a snapshot at that
+    /// position.
     private func begin(
         _ streams: [DumpStream], _ session: SQLSession
     ) throws -> ((file: String, position: GTIDPosition), SQLSession) {
@@ -127,7 +128,7 @@ struct ImportCopy {
             throw ImportError("a long statement at the source keeps the copy from beginning: \(error.message)")
         }
         defer {
-            // The session ends soon, and the lock with it.
+            // If UNLOCK fails, closing the session releases the lock.
             do throws(SQLError) { try session.query("UNLOCK TABLES") } catch { session.close() }
         }
         let position = try ImportSource.position(session)

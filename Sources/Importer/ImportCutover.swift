@@ -2,11 +2,11 @@ import ClusterCore
 import DataTransfer
 import MariaDBClient
 
-/// The last steps of an import: compare the rows, close the source, take over its last transaction.
+/// The last steps of an import: compare the rows, make the source read-only, and apply its last transaction.
 struct ImportCutover {
     private enum Stage {
         case waiting
-        /// The source's rows are held as of a transaction. The cluster's must be looked at right there.
+        /// A snapshot of the source is open, and the cluster is catching up to exactly its position.
         case aligning(SQLSession)
         case comparing(ImportComparison)
         case compared
@@ -24,13 +24,13 @@ struct ImportCutover {
     private let settings: ImportJob.Settings
     private let source: SQLSession
     private let progress: ImportProgress
-    /// The transaction at which the cluster must be looked at.
+    /// The source position that the cluster must reach, for the comparison or for the cutover.
     private(set) var target: GTIDPosition?
 
-    /// Clients can write nowhere for so long at most.
+    /// The longest time for which the source stays read-only while the cluster catches up.
     private static let closedMax = Duration.seconds(20)
     private static let behindMax = Duration.seconds(2)
-    /// The closed source counts as quiet when nothing was written for so long.
+    /// How long the read-only source must go without a write before the import finishes.
     private static let quietMin = Duration.milliseconds(500)
     private static let stillWrittenMax = Duration.seconds(3)
 
@@ -45,17 +45,15 @@ struct ImportCutover {
     var isUrgent: Bool { if case .closed = stage { true } else { false } }
     func isReached(_ position: GTIDPosition) -> Bool { target.map { position.covers($0) } ?? false }
 
-    /// Does what can be done now.
+    /// Takes the next step of the cutover if it can, and returns whether the import is finished.
     ///
-    /// - Parameters:
-    ///   - position: What the cluster has of the source.
-    ///   - session: At the leader, with no transaction open.
-    /// - Returns: whether the import is finished.
+    /// - Parameter position: The source position that the cluster has applied.
+    /// - Parameter session: A session on the leader without an open transaction.
     mutating func advance(at position: GTIDPosition, _ session: SQLSession) throws -> Bool {
         switch stage {
         case .waiting:
             (record.wantsFinish, record.failure, hasBegun) = (true, nil, true)
-            // Another leader may have closed the source before.
+            // A previous leader may already have made the source read-only.
             guard !record.skipsComparison, !record.hasClosedSource else {
                 stage = .compared
                 return false
@@ -98,7 +96,7 @@ struct ImportCutover {
                 throw ImportError("the source could not be closed: \(error)")
             }
             if record.hasStoppedEvents == true {
-                // Those of privileged accounts would write on.
+                // Scheduled events of privileged accounts would keep writing despite `read_only`.
                 do { try ImportSource.setEvents(false, settings.source) } catch {
                     progress.note("events still run at the source: \(error)")
                 }
@@ -146,7 +144,8 @@ struct ImportCutover {
 
     private var isFarBehind: Bool { progress.now.behindSince.map { .now - $0 > Self.behindMax } ?? false }
 
-    /// Withdraws the request to finish after a failure, so that the source is not closed when nobody expects it.
+    /// Withdraws the request to finish after a failure, so that a retry does not make the source read-only
+    /// unexpectedly.
     mutating func giveUp(_ reason: String) throws {
         guard hasBegun else { return }
         let session = try SQLSession(settings.cluster)
@@ -158,7 +157,7 @@ struct ImportCutover {
         }
     }
 
-    /// The source goes on as before, unless it was closed for good.
+    /// Makes the source writable again, unless the cutover is still requested.
     mutating func reopen(_ session: SQLSession) throws {
         guard record.hasClosedSource, !record.wantsFinish else { return }
         try ImportSource.reopen(record, settings.source)
@@ -166,7 +165,6 @@ struct ImportCutover {
         try ImportTable.note(record, session)
     }
 
-    // MARK: The state as of one transaction
 
     private static func position(of snapshot: SQLSession) throws -> GTIDPosition {
         guard let position = try RowSnapshot.position(of: snapshot) else {

@@ -5,21 +5,21 @@ import MariaDBServer
 import Platform
 import Synchronization
 
-/// Brings the data of a running server into the cluster, and follows that server until clients move.
+/// The blocking part of an import: copies a running server into the cluster, then applies its binlog until the cutover.
 ///
-/// It works at the leader, as an ordinary client: each step waits for the quorum. What it needs to go on is in the cluster
-/// (``ImportTable``), so it may end at any moment, here, and go on at the next leader.
+/// It writes to the leader as an ordinary client, so each step waits for the quorum. Its state is in ``ImportTable``,
+/// so it may stop at any moment and resume on the next leader.
 final class ImportJob: Sendable {
     struct Settings: Sendable {
         /// An account at the leader that may not write once the server is read-only.
         var cluster: SQLConfiguration
-        /// For accounts with privileges that the other has not.
+        /// The agent's own login, for creating accounts with privileges that the import account lacks.
         var administration: SQLConfiguration
         var source: SQLConfiguration
         var sourcePassword: String
-        /// For files that only the job needs.
+        /// The directory for temporary option files and logs.
         var directory: String
-        /// After a failure: one transaction at a time.
+        /// Whether to commit the source's transactions one by one. Set after a failure.
         var isCareful: Bool
 
         init(
@@ -50,7 +50,7 @@ final class ImportJob: Sendable {
 
     init(_ settings: Settings) { self.settings = settings }
 
-    /// Somebody has asked to finish; the record says so already.
+    /// Requests the cutover. The caller has already stored the request in the ``ImportRecord``.
     func finish(skippingComparison: Bool) {
         control.withLock { ($0.wantsFinish, $0.skipsComparison) = (true, skippingComparison) }
     }
@@ -82,7 +82,7 @@ final class ImportJob: Sendable {
         try control.withLock { control in
             if control.isCancelled { throw CancellationError() }
             (control.programs, control.session) = (programs, session)
-            // Somebody may have asked to finish since the record was read.
+            // A cutover that was requested after the record was read takes precedence.
             guard !control.wantsFinish else { return }
             (control.wantsFinish, control.skipsComparison) = (state.record.wantsFinish, state.record.skipsComparison)
         }
@@ -106,7 +106,7 @@ final class ImportJob: Sendable {
         }
     }
 
-    // MARK: Following
+    // MARK: Following the source's binlog
 
     private func follow(
         _ state: ImportTable.State, _ session: SQLSession, _ source: SQLSession, _ programs: ImportPrograms,
@@ -128,7 +128,7 @@ final class ImportJob: Sendable {
             if let bytes = try stream.read(within: .milliseconds(200)) { parser.feed(bytes) }
             while let step = parser.next() {
                 try applier.apply(step)
-                // The comparison, and the end, need the cluster exactly at a certain transaction.
+                // The comparison and the cutover need the cluster at an exact position, so do not batch then.
                 if applier.isFull || cutover.target != nil { try applier.flush() }
                 if cutover.isReached(applier.position) { break }
             }
@@ -175,19 +175,19 @@ private final class SourceStream {
         let (output, input) = try Descriptor.pipe()
         self.output = output
         defer { input.close() }
-        // A log that is empty so far has no position.
+        // An empty binlog has no GTID position, so start at its first file.
         let start =
             position == GTIDPosition() ? ["--start-position=4", firstFile] : ["--start-position=\(position)", "-"]
         child = try programs.start(
             [
                 "mariadb-binlog", "--defaults-file=" + programs.sourceOptions, "--read-from-remote-server",
                 "--stop-never",
-                // Two replicas with one number would cut each other off.
+                // The server ID is random, because two replicas with the same ID disconnect each other.
                 "--stop-never-slave-server-id=\(UInt32.random(in: 1 << 30 ..< 1 << 31))", "--skip-gtid-strict-mode",
             ] + start, output: input)
     }
 
-    /// - Returns: nil if nothing came in time.
+    /// Reads the next output of `mariadb-binlog`; nil if none arrives within `limit`.
     func read(within limit: Duration) throws -> [UInt8]? {
         guard output.isReadable(within: limit) else { return nil }
         let bytes = try output.read(upTo: 1 << 18)
@@ -211,19 +211,19 @@ private final class SourceStream {
     }
 }
 
-/// How long the cluster has lacked something of the source. While clients write, it always lacks the newest transaction.
+/// Measures the import's replication lag. Comparing positions is not enough: a busy source is always slightly ahead.
 struct SourceLag {
     private static let seenMax = 1_000
-    /// Where the source was, and when that was first seen; only what the cluster lacks.
+    /// The polled source positions that the cluster has not applied yet, with the time of each poll.
     private var seen: [(position: GTIDPosition, at: ContinuousClock.Instant)] = []
 
-    /// Nil while the cluster has what the source had when it was last looked at.
+    /// When the oldest unapplied source position was polled; nil if the cluster has caught up with the previous poll.
     private(set) var since: ContinuousClock.Instant?
 
     mutating func note(_ source: GTIDPosition, applied: GTIDPosition, at now: ContinuousClock.Instant) {
         seen.removeAll { applied.covers($0.position) }
         since = seen.first?.at
-        // The oldest ones count.
+        // Only the oldest samples determine the lag, so new ones are dropped when the list is full.
         if !applied.covers(source), seen.count < Self.seenMax { seen.append((source, now)) }
     }
 }

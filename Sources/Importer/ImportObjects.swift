@@ -2,12 +2,11 @@ import DataTransfer
 import Foundation
 import MariaDBClient
 
-/// Copies what has no rows: accounts, triggers, routines, views and events.
-///
-/// What the cluster does not accept is noted. It is no reason to begin again.
+/// Imports accounts, triggers, routines, views and events. An object that the cluster rejects is reported, and does not
+/// fail the import.
 struct ImportObjects {
     let source: SQLSession
-    /// An administrator's, at the leader.
+    /// A session with administrative privileges on the leader.
     let cluster: SQLSession
     let scope: ImportScope
     let progress: ImportProgress
@@ -27,7 +26,7 @@ struct ImportObjects {
         try ObjectWriter(cluster: cluster, note: note).create(items)
     }
 
-    /// From now on they run in the cluster.
+    /// Creates the source's scheduled events, which then start to run in the cluster.
     func copyEvents() throws(SQLError) {
         try ObjectWriter(cluster: cluster, note: note).create(try reader.events())
     }
@@ -40,7 +39,7 @@ struct ImportObjects {
         do throws(SQLError) {
             return try cluster.query("SHOW CREATE USER \(name)").scalar != statement
         } catch {
-            // There is none.
+            // A server error means that the cluster has no such account.
             guard error.kind == .server else { throw error }
             return false
         }

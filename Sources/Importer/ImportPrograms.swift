@@ -6,7 +6,7 @@ import MariaDBServer
 import Platform
 import Synchronization
 
-/// Children of an import, and their files. Ends them all when the import stops.
+/// Runs the MariaDB client programs of an import, and writes their option files. Kills them when the import stops.
 final class ImportPrograms: Sendable {
     private let children = ChildList()
     let directory: String
@@ -14,7 +14,7 @@ final class ImportPrograms: Sendable {
     let clusterOptions: String
     let log: String
 
-    /// - Parameter directory: For files that only this needs; made anew.
+    /// - Parameter directory: The directory for option files and logs. Its old content is deleted.
     init(directory: String, source: String, cluster: SQLConfiguration) throws {
         self.directory = directory
         sourceOptions = directory + "/source.cnf"
@@ -65,13 +65,13 @@ final class ImportPrograms: Sendable {
 
     func endAll() { children.endAll() }
 
-    // MARK: Copies
+    // MARK: Dumps
 
     func startClient(input: Descriptor) throws -> pid_t {
         try start(["mariadb", "--defaults-file=" + clusterOptions], input: input)
     }
 
-    /// Thousands of tables are too many for a command line.
+    /// Writes an option file for `mariadb-dump`, because thousands of table names do not fit on a command line.
     func dumpOptions(_ name: String, leavingOut tables: [String], leavingOutRows: [String]) throws -> String {
         let file = "\(directory)/\(name).cnf"
         // Without quotes, `#` would begin a comment.
@@ -93,7 +93,7 @@ final class ImportPrograms: Sendable {
 
     var lastError: String { CopyDonor.lastError(log) }
 
-    /// Programs before 10.11 do not know all that an import needs.
+    /// Checks that the client programs are installed. Releases before 10.11 lack options that an import needs.
     static func check() throws {
         let advice = "Install the package mariadb-client, release 10.11 or later, on all members"
         for name in ["mariadb", "mariadb-binlog", "mariadb-dump"] where find(name) == nil {

@@ -1,7 +1,7 @@
 import ClusterCore
 import Synchronization
 
-/// How far an import is. Written by the threads that work, read by whoever asks.
+/// The progress of an import, shared between its worker threads and status requests.
 final class ImportProgress: Sendable {
     struct State: Sendable {
         var step = "beginning"
@@ -9,10 +9,10 @@ final class ImportProgress: Sendable {
         var totalBytes: UInt64 = 0
         var position = GTIDPosition()
         var sourcePosition = GTIDPosition()
-        /// Since when the cluster has not had everything that the source has; nil while it has.
+        /// When the cluster fell behind the source; nil while it is caught up.
         var behindSince: ContinuousClock.Instant?
         var transactions = 0
-        /// What was left out.
+        /// Messages about objects that could not be imported.
         var notes: [String] = []
         var comparedTables: Int?
     }

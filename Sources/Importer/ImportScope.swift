@@ -3,7 +3,7 @@ import Foundation
 
 /// Which of a source's databases are imported.
 struct ImportScope: Codable, Sendable, Equatable {
-    /// Nil: all of them, and the accounts.
+    /// The databases to import; nil for all databases and the accounts.
     var databases: Set<String>?
 
     init(databases: Set<String>?) { self.databases = databases }
@@ -14,14 +14,12 @@ struct ImportScope: Codable, Sendable, Equatable {
 
     enum Verdict: Equatable, Sendable {
         case run, skip
-        /// Only an administrator may carry it out.
+        /// The statement changes an account, and must run with administrative privileges.
         case account
     }
 
-    /// Whether a statement of the source's binary log is for the cluster. That depends on the object that it names, and on the
-    /// default database only if the name has none.
-    ///
-    /// - Parameter database: The default one, as the log has it.
+    /// Decides whether a statement from the source's binlog is applied. That depends on the schema of the object that
+    /// it names, or on the default `database` if the name is unqualified.
     func judge(_ statement: [UInt8], in database: String) -> Verdict {
         let head = StatementHead(statement)
         var schema: String?
@@ -35,10 +33,10 @@ struct ImportScope: Codable, Sendable, Equatable {
             guard let (object, place) = head.first(of: Self.objects) else { break }
             switch object {
             case "USER", "ROLE": return judgeAccounts(head)
-            // They come when the import is finished. Until then they run at the source.
+            // Scheduled events are copied at the cutover. Until then they run on the source.
             case "EVENT": return .skip
             case "SERVER", "TABLESPACE": return databases == nil ? .run : .skip
-            // The log has no USE before these.
+            // The binlog has no USE before CREATE, ALTER and DROP DATABASE.
             case "DATABASE", "SCHEMA": schema = head.name(after: place)?.name
             case "INDEX": schema = head.schema(after: "ON")
             case "TRIGGER": schema = head.name(after: place)?.schema ?? head.schema(after: "ON")

@@ -11,7 +11,7 @@ extension ImportSource {
         return nodes.split(separator: ",").map(String.init)
     }
 
-    /// At the server, or at every node of its Galera cluster.
+    /// Opens a session on the source server, or on every node of its Galera cluster.
     static func sessions(_ login: SQLConfiguration) throws -> [SQLSession] {
         let session = try SQLSession(login)
         guard let nodes = try galeraNodes(session) else { return [session] }
@@ -29,7 +29,7 @@ extension ImportSource {
         }
     }
 
-    /// `10.0.0.1:3306`; nil for `AUTO`, which nodes say that were not told their own address.
+    /// Parses an address such as `10.0.0.1:3306`; nil for `AUTO`, which a node without a configured address reports.
     private static func address(_ node: String) -> (host: String, port: Int)? {
         guard let colon = node.lastIndex(of: ":"), let port = Int(node[node.index(after: colon)...]), port > 0 else {
             return nil
@@ -37,7 +37,7 @@ extension ImportSource {
         return (node[..<colon].filter { !"[]".contains($0) }, port)
     }
 
-    /// Looks for the nodes at the hosts of the group communication, with the port of the one that is known.
+    /// Finds the Galera nodes through the hosts in `wsrep_cluster_address`, assuming that all use the same SQL port.
     private static func group(
         of first: SQLSession, _ login: SQLConfiguration, count: Int
     ) throws -> [SQLSession] {
@@ -73,7 +73,7 @@ extension ImportSource {
         try session.query("SHOW STATUS LIKE 'wsrep_\(name)'").rows.first?[1] ?? ""
     }
 
-    /// Of `gcomm://10.0.0.1,10.0.0.2:4567?pc.wait_prim=no`.
+    /// Extracts the hosts from an address such as `gcomm://10.0.0.1,10.0.0.2:4567?pc.wait_prim=no`.
     static func groupHosts(_ address: String) -> [String] {
         guard let start = address.range(of: "://")?.upperBound else { return [] }
         return address[start...].prefix { $0 != "?" }.split(separator: ",").map { part in
@@ -94,7 +94,7 @@ extension ImportSource {
             }
         }
         guard sessions.count > 1 else { return }
-        // What the other nodes committed last has arrived at each.
+        // Wait until each node has applied the last commits of the others.
         for session in sessions {
             try session.query("SET SESSION wsrep_sync_wait = 15")
             try session.query("SELECT 1")
@@ -103,7 +103,7 @@ extension ImportSource {
 
     /// Connected clients whose accounts a read-only server does not stop: `app (connections: 2)`; empty if there are none.
     static func writersDespiteReadOnly(_ session: SQLSession) throws(SQLError) -> String {
-        // Since 10.11, SUPER alone is not enough.
+        // Since MariaDB 10.11, SUPER alone does not bypass `read_only`.
         let isSuperEnough = (ServerVersion(session.serverVersion)?.series ?? .init(10, 4)) < .init(10, 11)
         return try session.query(
             """
@@ -126,7 +126,7 @@ extension ImportSource {
         }
     }
 
-    /// Lets the source go on as it was before it was closed.
+    /// Makes the source writable again, and restarts its event scheduler if the cutover stopped it.
     static func reopen(_ record: ImportRecord, _ login: SQLConfiguration) throws {
         try setReadOnly(false, login)
         if record.hasStoppedEvents == true { try setEvents(true, login) }

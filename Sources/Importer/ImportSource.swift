@@ -11,7 +11,7 @@ struct ImportSource: Codable, Sendable, Equatable {
     var user: String
     var usesTLS: Bool
     var scope: ImportScope
-    /// Encrypted, so that nobody reads it in the cluster's tables.
+    /// The source's password, encrypted because it is stored in a table of the cluster.
     var sealedPassword: String
 
     init(host: String, port: Int, user: String, usesTLS: Bool, scope: ImportScope, sealedPassword: String) {
@@ -30,7 +30,7 @@ struct ImportSource: Codable, Sendable, Equatable {
             readTimeout: .seconds(3_600))
     }
 
-    /// For MariaDB's own programs.
+    /// The option file with which MariaDB's client programs connect to the source.
     func optionFile(password: String) -> String {
         let escaped = password.replacingOccurrences(of: "\\", with: "\\\\").replacingOccurrences(of: "\"", with: "\\\"")
         return """
@@ -46,9 +46,9 @@ struct ImportSource: Codable, Sendable, Equatable {
             """
     }
 
-    // MARK: Questions
+    // MARK: Preflight checks
 
-    /// What keeps this server from being imported. Nothing is changed.
+    /// Throws if the source cannot be imported. Changes nothing.
     static func check(_ session: SQLSession, _ login: SQLConfiguration, _ scope: ImportScope) throws {
         guard session.serverVersion.contains("MariaDB") else {
             throw ImportError(
@@ -88,7 +88,7 @@ struct ImportSource: Codable, Sendable, Equatable {
         try checkEngines(session, scope)
     }
 
-    /// Whether its log has everything, and whether it can be closed.
+    /// Checks that the source's binlog has all writes, and that the source can be made read-only.
     private static func checkWriters(_ session: SQLSession, _ login: SQLConfiguration) throws {
         let channels = try session.query("SHOW ALL SLAVES STATUS").dictionaries
         guard !channels.contains(where: { $0["Slave_SQL_Running"] == "Yes" }) else {
@@ -102,7 +102,7 @@ struct ImportSource: Codable, Sendable, Equatable {
                 "this Galera node does not log what other nodes write. Set log_slave_updates = ON there, and restart it"
             )
         }
-        // In the end, all are closed.
+        // The cutover makes every Galera node read-only, so all must be reachable.
         for session in try sessions(login) { session.close() }
     }
 
@@ -122,7 +122,7 @@ struct ImportSource: Codable, Sendable, Equatable {
                 + statements.joined(separator: "\n") + (others.count > 10 ? "\n…" : ""))
     }
 
-    /// What in the cluster is in the way.
+    /// Throws if the cluster is itself the source, or already has tables in a database to be imported.
     static func checkCluster(_ here: SQLSession, against there: SQLSession, _ scope: ImportScope) throws {
         let identity = "SELECT CONCAT_WS(' ', @@hostname, @@port, @@datadir)"
         guard try here.query(identity).scalar != there.query(identity).scalar else {

@@ -2,19 +2,19 @@ import ClusterCore
 import Foundation
 import MariaDBClient
 
-/// Where the cluster keeps an import: one row, replicated like all others. A new leader finds it and goes on.
+/// The replicated one-row table that holds an import's state, so that a new leader can resume it.
 enum ImportTable {
     struct State: Sendable, Equatable {
         var record: ImportRecord
-        /// Of the source: everything through here is in the cluster.
+        /// The source's GTID position that the cluster has applied.
         var position = GTIDPosition()
-        /// A definition that was begun.
+        /// A DDL statement that was started, and may or may not have completed.
         var unfinished: GTID?
-        /// Where the source was when the copy was complete.
+        /// The source's GTID position when the initial copy ended.
         var copyEnd = GTIDPosition()
-        /// What was not taken over.
+        /// Messages about objects that could not be imported.
         var notes: [String] = []
-        /// Those that the copy made.
+        /// The databases that the import has created.
         var databases: [String] { record.databases }
 
         init(record: ImportRecord) { self.record = record }
@@ -52,7 +52,7 @@ enum ImportTable {
         }
     }
 
-    /// Changes what is known of the import, and leaves its position alone.
+    /// Updates the import's record without changing its position.
     static func note(_ record: ImportRecord, _ session: SQLSession) throws(SQLError) {
         _ = try session.execute("UPDATE \(name) SET record = ? WHERE id = 1", [.string(try text(record))])
     }
@@ -80,7 +80,7 @@ enum ImportTable {
         _ = try session.execute("UPDATE \(name) SET notes = ? WHERE id = 1", [.string(text(notes))])
     }
 
-    /// Accounts with all privileges could write to a replica.
+    /// Throws if the server is read-only. An account with all privileges could otherwise write to a replica.
     static func requireLeader(_ session: SQLSession) throws(SQLError) {
         guard try session.query("SELECT \(SQLSession.isReadOnly)").scalar == "0" else {
             throw SQLError(kind: .server, errno: 1290, message: "the server is read-only")
@@ -103,25 +103,25 @@ enum ImportTable {
     }
 }
 
-/// An import, as the cluster remembers it.
+/// The stored settings and phase of an import.
 struct ImportRecord: Codable, Sendable, Equatable {
     enum Phase: String, Codable, Sendable {
         case copying, following, finished
     }
 
     var phase = Phase.copying
-    /// What the copy makes, and what is removed if the import is aborted.
+    /// The databases that the import creates, and drops if it is aborted.
     var databases: [String] = []
     var source: ImportSource
-    /// Somebody has asked to finish.
+    /// Whether `wolfscale import finish` has requested the cutover.
     var wantsFinish = false
-    /// The rows need not be compared first.
+    /// Whether the cutover skips the comparison of rows.
     var skipsComparison = false
-    /// The source was made read-only here, so it is opened again if the import cannot be finished.
+    /// Whether the import has made the source read-only, which it must undo if the cutover fails.
     var hasClosedSource = false
-    /// The source ran events before. Nil in a record of an earlier release.
+    /// Whether the cutover stopped the source's event scheduler. Nil in a record of an earlier release.
     var hasStoppedEvents: Bool?
-    /// Why it was not finished when somebody asked.
+    /// Why the last requested cutover failed.
     var failure: String?
 
     init(source: ImportSource) { self.source = source }

@@ -2,36 +2,36 @@ import ClusterCore
 import MariaDBClient
 import MariaDBServer
 
-/// Carries out the source's transactions on the leader, as an ordinary client.
+/// Applies the source's transactions on the leader, as an ordinary client.
 ///
-/// The position is in a table, and changes in the same transaction as the rows. So it is right whatever fails, and it moves with the
-/// leader.
+/// The position is stored in the same transaction as the rows, so it stays correct after any crash or failover.
 struct SourceApplier {
     private let session: SQLSession
     private let administrator: SQLSession
     private let scope: ImportScope
     private let progress: ImportProgress
-    /// Everything through here is committed in the cluster.
+    /// The source's GTID position that is committed in the cluster.
     private(set) var position: GTIDPosition
     private(set) var transactions = 0
 
-    /// What this session has done of the open transaction, which may be several of the source's.
+    /// The source position including the open transaction, which may batch several of the source's.
     private var applied: GTIDPosition
     private var pending = 0
     private var pendingBytes = 0
     private var group: (gtid: GTID, isDefinition: Bool)?
     private var isOpen = false
     private var database = ""
-    /// A definition that an earlier attempt may have carried out.
+    /// A DDL statement that an earlier attempt may already have executed.
     private let unfinished: GTID?
-    /// What exists already may come from the copy: it was made while the source went on.
+    /// The source's position when the initial copy ended. The copy may already reflect DDL statements up to it.
     private let copyEnd: GTIDPosition
 
     private let isCareful: Bool
     private static let pendingMax = 500
     private static let pendingBytesMax = 4 << 20
 
-    /// - Parameter isCareful: Takes the source's transactions one by one at first, so that one that fails holds up no other.
+    /// - Parameter isCareful: Commits the first transactions one by one, so that a failing one does not roll back those
+    ///   before it.
     init(
         _ session: SQLSession, _ administrator: SQLSession, _ scope: ImportScope, from state: ImportTable.State,
         _ progress: ImportProgress, isCareful: Bool
@@ -47,17 +47,17 @@ struct SourceApplier {
         self.isCareful = isCareful
     }
 
-    /// Whether more can be taken before ``flush()``.
+    /// Whether the batch has reached its size limit and must be flushed.
     var isFull: Bool {
         pending >= (isCareful && transactions < 1_000 ? 1 : Self.pendingMax) || pendingBytes >= Self.pendingBytesMax
     }
-    /// Whether everything taken in is committed, and no transaction is half done.
+    /// Whether all received transactions are committed, and none is partly applied.
     var isClean: Bool { pending == 0 && group == nil }
 
     mutating func apply(_ step: SourceLogParser.Step) throws(ImportError) {
         switch step {
         case .begin(let gtid, let isDefinition):
-            // A definition commits what is open.
+            // A DDL statement commits implicitly, so flush the open batch first.
             if isDefinition {
                 try flush()
                 try run { session throws(SQLError) in try ImportTable.note(unfinished: gtid, session) }
@@ -114,7 +114,7 @@ struct SourceApplier {
         }
     }
 
-    /// Commits what was taken in, unless one of the source's transactions is only half there.
+    /// Commits the batch, unless a source transaction is only partly applied.
     mutating func flush() throws(ImportError) {
         guard pending > 0, group == nil else { return }
         try begin()
@@ -129,7 +129,7 @@ struct SourceApplier {
         (pending, pendingBytes) = (0, 0)
     }
 
-    /// Names without a database must find nothing, instead of another database's tables.
+    /// Leaves the default database, so that unqualified names cannot match the tables of the previous one.
     private func leaveDatabase() throws(ImportError) {
         try run { session throws(SQLError) in _ = try session.query("USE information_schema") }
     }
@@ -140,7 +140,7 @@ struct SourceApplier {
         isOpen = true
     }
 
-    /// `CREATE TABLE … SELECT` has rows after the definition: they are committed with the position.
+    /// Executes a DDL statement. The rows that follow a `CREATE TABLE … SELECT` are committed later, with the position.
     private mutating func define(_ text: [UInt8], _ session: SQLSession) throws(ImportError) {
         do throws(SQLError) {
             try ImportTable.requireLeader(session)
@@ -152,21 +152,22 @@ struct SourceApplier {
         isOpen = false
     }
 
-    /// The cluster may lack an account, or a plugin that it needs.
+    /// Executes an account statement. A refusal is only reported, because the cluster may lack the account or its
+    /// plugin.
     private mutating func changeAccount(_ text: [UInt8]) throws(ImportError) {
         do throws(SQLError) {
             try ImportTable.requireLeader(administrator)
             try administrator.query(bytes: text)
         } catch {
             guard error.kind == .server, error.errno != 1290 else { throw trouble(error) }
-            // The statement may hold a password.
+            // Report only the verb, because the statement may hold a password.
             let verb = String(decoding: text.prefix { $0 != UInt8(ascii: " ") }, as: UTF8.self).uppercased()
             progress.note("not taken over: a change of an account (\(verb)): \(error.message)")
         }
     }
 
     private static let unknownDatabase: UInt32 = 1049
-    /// Of statements that create what exists, or drop what does not.
+    /// The error numbers for creating an object that exists, or dropping one that does not.
     private static let alreadyDone: Set<UInt32> = [
         1007, 1008, 1050, 1051, 1060, 1061, 1091, 1304, 1305, 1359, 1360, 1396, 1826, 4091, 4092,
     ]

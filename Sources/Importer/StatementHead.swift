@@ -1,10 +1,10 @@
 import Statements
 
-/// The words, names and signs at the beginning of a statement.
+/// The first tokens of an SQL statement, which are enough to find the object that it changes.
 struct StatementHead {
     private enum Part: Equatable {
         case word(String)
-        /// In quotes.
+        /// A quoted identifier or string.
         case name(String)
         case sign(Character)
 
@@ -39,14 +39,14 @@ struct StatementHead {
 
     func first(of keywords: Set<String>) -> (keyword: String, place: Int)? {
         for index in parts.indices {
-            // `DEFINER = user@host` names an account.
+            // Skip the account in `DEFINER = user@host`, whose parts may look like keywords.
             if index > 0, parts[index - 1] == .sign("=") || parts[index - 1] == .sign("@") { continue }
             if let keyword = keyword(at: index), keywords.contains(keyword) { return (keyword, index) }
         }
         return nil
     }
 
-    /// The first name after a keyword: `IF NOT EXISTS shop.orders`.
+    /// The first object name after the token at `place`, skipping modifiers such as `IF NOT EXISTS`.
     func name(after place: Int) -> (schema: String?, name: String)? {
         var index = place + 1
         while let word = keyword(at: index), Self.modifiers.contains(word) { index += 1 }
@@ -66,7 +66,7 @@ struct StatementHead {
         "TABLE",
     ]
 
-    /// `'user'@'host'`, wherever they stand.
+    /// All accounts that the statement names as `'user'@'host'`.
     var accounts: [(user: String, host: String)] {
         parts.indices.dropFirst().compactMap { index in
             guard parts[index] == .sign("@"), index + 1 < parts.count, let user = parts[index - 1].identifier,

@@ -1,17 +1,18 @@
 import DataTransfer
 import MariaDBClient
 
-/// Where the definitions are that ``DefinitionScope`` reads, and how each is called.
+/// The SQL that reads the name and text of each definition in a ``DefinitionScope``.
 ///
-/// Left out is what each server has for itself: the agent's account, the status of events, and the counters of tables. 10.11 and 11.8
-/// give the same texts.
+/// It omits what legitimately differs between servers: the agent's account, the status of events and AUTO_INCREMENT
+/// counters. MariaDB 10.11 and 11.8 return the same texts.
 enum DefinitionFacts {
-    /// SQL expressions, and what follows `FROM`.
+    /// One SELECT: the expressions for a definition's name and text, and the FROM clause.
     typealias Part = (name: String, text: String, source: String)
 
     // MARK: Accounts
 
-    /// By the bits of `access` in `mysql.global_priv`. Later releases have more, which `ALL PRIVILEGES` sets there.
+    /// The global privileges, in the bit order of `access` in `mysql.global_priv`. Later releases have more bits, which
+    /// `ALL PRIVILEGES` sets.
     private static let globalRights = [
         "SELECT", "INSERT", "UPDATE", "DELETE", "CREATE", "DROP", "RELOAD", "SHUTDOWN", "PROCESS", "FILE",
         "GRANT OPTION", "REFERENCES", "INDEX", "ALTER", "SHOW DATABASES", "SUPER", "CREATE TEMPORARY TABLES",
@@ -74,7 +75,7 @@ enum DefinitionFacts {
         ]
     }
 
-    // MARK: Code
+    // MARK: Stored programs and databases
 
     private static let charsets = "character_set_client, collation_connection, db_collation"
 

@@ -4,13 +4,13 @@ import MariaDBClient
 /// The statements that read definitions. Those that store checksums can be replicated: then each server reads its own at the same
 /// position in the log.
 extension DefinitionScope {
-    /// Of all servers, but for the agents' accounts.
+    /// The scopes that cover a whole server, except for the options of sequences.
     static let all: [DefinitionScope] = [
         .accounts(except: []), .routines, .databases, .tables(TableRange()),
     ]
 
-    /// Whether the server keeps these in tables, which a statement locks while it reads them. Others may change between the moment when
-    /// the leader reads them and the statement's place in the log.
+    /// Whether these definitions live in system tables, which the checksum statement locks. Other definitions can
+    /// change between the leader's read and the statement's position in the log.
     package var isExact: Bool {
         switch self {
         case .accounts, .routines: true
@@ -20,12 +20,12 @@ extension DefinitionScope {
 
     // MARK: Statements
 
-    /// As long as the column `item` of the results.
+    /// The length of the `item` column in the checksum table.
     static let itemMax = 255
     static let buckets = 256
     private static let checksum = "CRC32(CONCAT_WS('\\n', name, text))"
 
-    /// One checksum over all of them.
+    /// A statement that stores one checksum over all definitions of the scope.
     package func checksum(run: String, item: String) -> String {
         """
         INSERT INTO \(ComparedTable.results) SELECT '\(run)', '\(item)', COUNT(*), \
@@ -33,17 +33,17 @@ extension DefinitionScope {
         """
     }
 
-    /// One for each bucket, into which their names fall.
+    /// A statement that hashes the definitions into buckets by name, and stores one checksum per bucket.
     package func checksums(run: String) -> String { stored(bucketChecksums, run: run) }
 
-    /// The definitions of some buckets themselves, cut at ``itemMax``.
+    /// A statement that stores the definitions in these buckets, each truncated to ``itemMax`` characters.
     package func list(_ buckets: [Int], run: String) -> String { stored(list(buckets), run: run) }
 
     private func stored(_ query: String, run: String) -> String {
         "INSERT INTO \(ComparedTable.results) SELECT '\(run)', \(query.dropFirst("SELECT ".count))"
     }
 
-    /// The same as ``checksums(run:)``, as a query that stores nothing.
+    /// A query for the count and checksum of the definitions in each hash bucket.
     package var bucketChecksums: String {
         """
         SELECT CRC32(name) % \(Self.buckets) AS bucket, COUNT(*), BIT_XOR(\(Self.checksum)) \
@@ -51,7 +51,7 @@ extension DefinitionScope {
         """
     }
 
-    /// The same as ``list(_:run:)``, as a query that stores nothing.
+    /// A query for the definitions in these hash buckets.
     package func list(_ buckets: [Int]) -> String {
         """
         SELECT LEFT(CONVERT(CONCAT(name, '\\n', COALESCE(text, '')) USING utf8mb4), \(Self.itemMax)) COLLATE utf8mb4_bin AS fact, \
@@ -60,7 +60,7 @@ extension DefinitionScope {
         """
     }
 
-    /// Gives names and texts.
+    /// A query for the name and text of each definition in the scope.
     var facts: String {
         let parts =
             switch self {

@@ -2,19 +2,19 @@ import APIModel
 import DataTransfer
 import MariaDBClient
 
-/// What a server holds besides rows: accounts with their rights, routines, events, tables and so on.
+/// A server's definitions of accounts, privileges, routines, events, tables and so on, as texts by name.
 ///
-/// Each definition has a name and a text. Two servers are equal when they have the same texts. What a part belongs to stands before its
-/// colon: `account app@%: rights on shop.*` is a part of `account app@%`.
+/// Two servers are equal when they have the same texts. A colon separates an object from one of its parts: `account
+/// app@%: rights on shop.*` is a part of `account app@%`.
 package struct ServerDefinitions: Sendable, Equatable {
     var texts: [String: String]
 
     package init(_ texts: [String: String] = [:]) { self.texts = texts }
 
-    /// One definition that two servers have differently.
+    /// A definition that differs between the leader and another member.
     package struct Difference: Sendable, Hashable {
         package var name: String
-        /// Nil where the definition is missing.
+        /// The leader's text; nil if it lacks the definition.
         package var leader: String?
         package var member: String?
 
@@ -24,7 +24,7 @@ package struct ServerDefinitions: Sendable, Equatable {
             self.member = member
         }
 
-        /// The account, table or whatever the definition is, or is a part of.
+        /// The account, table or other object that the definition belongs to.
         package var object: String { ServerDefinitions.object(of: name) }
     }
 
@@ -37,7 +37,7 @@ package struct ServerDefinitions: Sendable, Equatable {
         let missing = Set(all.filter { $0.leader == nil || $0.member == nil }.map(\.name))
         return all.filter { one in
             if missing.contains("database \(one.schema)") { return false }
-            // A view has columns, too.
+            // A view is also listed as a table with columns. Report it only once, as a view.
             let view = one.object.hasPrefix("table ") ? "view " + one.object.dropFirst(6) : ""
             if texts[view] != nil || member.texts[view] != nil { return false }
             return one.name == one.object || !missing.contains(one.object)
@@ -53,7 +53,7 @@ package struct ServerDefinitions: Sendable, Equatable {
         return name
     }
 
-    /// Reads them all, in a few statements. What other sessions define meanwhile may be there or not.
+    /// Reads the definitions of these scopes. This is no snapshot: concurrent DDL may or may not be seen.
     package static func read(
         _ session: SQLSession, _ scopes: [DefinitionScope] = DefinitionScope.all
     ) throws(SQLError) -> ServerDefinitions {
@@ -66,13 +66,13 @@ package struct ServerDefinitions: Sendable, Equatable {
         return definitions
     }
 
-    /// From the results of ``DefinitionScope/list(_:run:)``.
+    /// Parses the definitions that ``DefinitionScope/list(_:run:)`` returns.
     package init(_ checks: some Sequence<TableCheck>) {
         self.init()
         for check in checks.sorted(by: { $0.item < $1.item }) {
             let parts = check.item.split(separator: "\n", maxSplits: 1, omittingEmptySubsequences: false)
             guard parts.count > 1 else { continue }
-            // Of a long one there is only the beginning. The checksum covers all of it.
+            // A long definition is truncated, so append the checksum, which covers all of it.
             let isCut = check.item.unicodeScalars.count >= DefinitionScope.itemMax
             add(String(parts[0]), isCut ? "\(parts[1])… (\(check.checksum))" : String(parts[1]))
         }
@@ -84,19 +84,19 @@ package struct ServerDefinitions: Sendable, Equatable {
 }
 
 extension ServerDefinitions.Difference {
-    /// Of `table shop.orders` it is `shop`; empty for what is in no schema.
+    /// The object's schema, such as `shop` for `table shop.orders`; empty if it has none.
     package var schema: Substring {
         let kinds = ["table ", "view ", "trigger ", "event ", "procedure ", "function ", "package body ", "package "]
         guard let kind = kinds.first(where: name.hasPrefix) else { return "" }
         return name.dropFirst(kind.count).prefix { $0 != "." }
     }
 
-    /// Passwords are compared by a part of their hashes. With that, somebody could try out guesses, so it is shown to nobody.
+    /// Whether the text holds part of a password hash. It is never shown, because it would allow offline guessing.
     var isSecret: Bool { name.hasSuffix(": authentication") || name.hasPrefix("server ") }
 
     private static let shownMax = 200
 
-    /// As `GET /status` reports it, without secrets.
+    /// The difference as `GET /status` reports it, without secrets.
     package func reported(at id: String, reference: String = "the leader") -> VerificationStatus.Definition {
         func shown(_ text: String?) -> String? { isSecret ? text.map { _ in "" } : text }
         return VerificationStatus.Definition(
@@ -104,8 +104,7 @@ extension ServerDefinitions.Difference {
             text: description(at: id, reference: reference))
     }
 
-    /// In words, for people.
-    /// - Parameter reference: What the member was compared with.
+    /// Describes the difference in a sentence. `reference` names what the member was compared with.
     func description(at id: String, reference: String = "the leader") -> String {
         func shown(_ text: String?) -> String? {
             let words = text?.split(separator: " ").joined(separator: " ") ?? ""

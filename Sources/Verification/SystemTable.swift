@@ -1,17 +1,17 @@
 import DataTransfer
 import MariaDBClient
 
-/// A table in which the server keeps definitions. The leader can log again what one holds of an account or another object: in a form that
-/// changes nothing there, and makes every follower equal whatever it has.
+/// A table in the `mysql` schema that holds accounts, routines or events. The leader can write an object's rows to the
+/// binlog again, with statements that change nothing on the leader and make every follower equal to it.
 ///
-/// Why not `GRANT` and `REVOKE`? A `REVOKE` of what the leader has not fails there, so it is not logged.
+/// `GRANT` and `REVOKE` cannot do this: revoking a privilege that the leader lacks fails there, and is not logged.
 package struct SystemTable: Sendable {
     let name: String
-    /// Gives the object to which a row belongs, as ``ServerDefinitions`` names it.
+    /// An SQL expression for the object that a row belongs to, named as in ``ServerDefinitions``.
     let owner: String
     let key: [String]
     let others: [String]
-    /// What followers write into a column where the leader has something else.
+    /// The values that followers insert instead of the leader's, by column.
     var replacements: [String: String] = [:]
 
     static let accountOwner = "IF(Host = '', CONCAT('role ', User), CONCAT('account ', User, '@', Host))"
@@ -19,7 +19,7 @@ package struct SystemTable: Sendable {
     static let routineOwner = "CONCAT(LOWER(type), ' ', db, '.', name)"
     static let eventOwner = "CONCAT('event ', db, '.', name)"
 
-    /// With the columns that every release has. Later ones have more, which stay as they are.
+    /// The system tables, with the columns that all supported releases have. Newer columns are left unchanged.
     private static let all: [SystemTable] = [
         SystemTable(name: "global_priv", owner: accountOwner, key: ["Host", "User"], others: ["Priv"]),
         SystemTable(
@@ -75,28 +75,29 @@ package struct SystemTable: Sendable {
         }
     }
 
-    /// Tell cheaply whether somebody has changed an account, a role or a right.
+    /// The checksums of the grant tables, as a cheap test for changed accounts, roles and privileges.
     package static func accountChecksums(_ session: SQLSession) throws(SQLError) -> [[String?]] {
         let names = all.filter { $0.owner == accountOwner || $0.owner == serverOwner }.map { "mysql.\($0.name)" }
         return try session.query("CHECKSUM TABLE \(names.joined(separator: ", "))").rows
     }
 
-    /// Whether ``log(_:_:)`` can mend it. Other objects are files of the server.
+    /// Whether the object is stored in system tables, so that ``log(_:_:)`` can repair it. Other objects are stored in
+    /// files.
     package static func holds(_ object: String) -> Bool { !tables(of: object).isEmpty }
 
-    /// Run before ``log(_:_:)``.
+    /// The session settings that ``log(_:_:)`` requires.
     package static let initStatements = ["SET SESSION binlog_format = STATEMENT, sql_mode = '', time_zone = '+00:00'"]
 
-    /// Logs again what this server, the leader, holds of these objects.
+    /// Writes the leader's rows of these objects to the binlog again.
     package static func log(_ objects: some Sequence<String>, _ session: SQLSession) throws(SQLError) {
         for object in objects {
             for table in tables(of: object) { try table.log(object, session) }
         }
-        // The followers' servers read the tables anew.
+        // Makes the followers reload their grant tables.
         try session.query("FLUSH PRIVILEGES")
     }
 
-    /// Others change nothing between the moment when the rows are read and that when they are logged.
+    /// Logs an object's rows under a table lock, so that they cannot change after they were read.
     private func log(_ object: String, _ session: SQLSession) throws(SQLError) {
         try session.query("LOCK TABLES mysql.\(name) WRITE")
         do throws(SQLError) {
@@ -112,7 +113,7 @@ package struct SystemTable: Sendable {
 
     private var rowKey: String { "CONCAT_WS(',', \(key.map { "HEX(\($0))" }.joined(separator: ", ")))" }
 
-    /// The key of each row, and the row itself as literals.
+    /// A query for each row's key, and for its values as SQL literals.
     var select: String {
         let values = (key + others).map { column in
             replacements[column].map { "\"\($0)\"" } ?? "COALESCE(CONCAT('X''', HEX(CONCAT(\(column))), ''''), 'NULL')"
@@ -121,7 +122,8 @@ package struct SystemTable: Sendable {
         return "SELECT \(rowKey), \(row) FROM mysql.\(name) WHERE \(owner) = ?"
     }
 
-    /// Of rows that the leader has not. The server logs it although it finds none, since no index leads it there.
+    /// A DELETE for the rows that the leader lacks. It cannot use an index, so the leader logs it although it matches
+    /// nothing there.
     func deletion(of object: String, except keys: [String]) -> String {
         let list = keys.map { "'\($0)'" }.joined(separator: ", ")
         return "DELETE FROM mysql.\(name) WHERE \(owner) = \(TableRange.literal(object))"

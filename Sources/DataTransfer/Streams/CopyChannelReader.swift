@@ -2,13 +2,13 @@ import Foundation
 import NIOCore
 import Platform
 
-/// Hands what arrives on a channel to a thread that reads it at its own pace. While that is behind, the channel is not read, so the
-/// sender waits.
+/// Passes the bytes of a channel to a blocking reader thread. Stops reading the channel while that thread is behind,
+/// which applies backpressure to the sender.
 package final class CopyChannelReader: ChannelInboundHandler, ByteSource, @unchecked Sendable {
     package typealias InboundIn = ByteBuffer
 
     private let condition = NSCondition()
-    // Under the condition:
+    // Guarded by `condition`:
     private var buffer = ByteBuffer()
     private var isOver = false
     private var failure: String?
@@ -48,7 +48,7 @@ package final class CopyChannelReader: ChannelInboundHandler, ByteSource, @unche
 
     private static func setReading(_ channel: any Channel, _ reads: Bool) {
         channel.setOption(.autoRead, value: reads).whenFailure { _ in
-            // Only a closed channel refuses, and its end is reported.
+            // Setting the option fails only on a closed channel, which `channelInactive` reports.
         }
     }
 
@@ -56,7 +56,7 @@ package final class CopyChannelReader: ChannelInboundHandler, ByteSource, @unche
         condition.lock()
         defer { condition.unlock() }
         while buffer.readableBytes < count, !isOver {
-            // A message may be longer than what is taken in at once.
+            // A message may be longer than the buffer's limit, so keep reading the channel.
             resume()
             condition.wait()
         }
@@ -76,9 +76,9 @@ package final class CopyChannelReader: ChannelInboundHandler, ByteSource, @unche
     }
 }
 
-/// Where bytes come from, for a thread that may wait.
+/// A stream of bytes with blocking reads.
 package protocol ByteSource {
-    /// Exactly `count` bytes; fewer at the end.
+    /// Reads exactly `count` bytes, or fewer at the end of the stream.
     func read(exactly count: Int) throws -> [UInt8]
 }
 

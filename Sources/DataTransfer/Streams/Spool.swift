@@ -86,9 +86,9 @@ package final class Spool {
 }
 
 package enum DirectorySize {
-    /// What the files of a data directory take, without its binary logs, which are not copied.
+    /// The size of a data directory without its binary logs and relay logs, which are not copied.
     package static func bytes(of directory: String) -> UInt64 {
-        // An adopted server's data may be on another disk, behind a link.
+        // The data directory of an adopted server may be a symbolic link to another disk.
         let directory = URL(fileURLWithPath: directory).resolvingSymlinksInPath().path
         guard let files = FileManager.default.enumerator(atPath: directory) else { return 0 }
         var sum: UInt64 = 0

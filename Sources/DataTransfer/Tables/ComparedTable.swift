@@ -1,11 +1,11 @@
 import Foundation
 import MariaDBClient
 
-/// A table as the comparison sees it: checksums over ranges of its primary key.
+/// A table's columns and primary key. Builds the statements that checksum ranges of its rows.
 package struct ComparedTable: Codable, Sendable, Equatable {
     struct KeyColumn: Codable, Sendable, Equatable {
         var name: String
-        /// Written as hexadecimal digits.
+        /// Whether the column's values must be written as hexadecimal literals.
         var isBinary: Bool
 
         init(name: String, isBinary: Bool) {
@@ -14,11 +14,12 @@ package struct ComparedTable: Codable, Sendable, Equatable {
         }
 
         fileprivate var quoted: String { SQLSession.quoted(name) }
-        /// An expression that gives the value as a literal.
+        /// An SQL expression that returns the column's value as a literal.
         fileprivate var literal: String { isBinary ? "CONCAT('0x', HEX(\(quoted)))" : "QUOTE(\(quoted))" }
     }
 
-    /// From the key after `after` to `through`, as literals; nil: without a bound.
+    /// The primary keys above `after`, up to and including `through`. Each bound is a list of SQL literals; nil means
+    /// unbounded.
     package struct Range: Codable, Sendable, Equatable {
         package var after: [String]?
         package var through: [String]?
@@ -29,14 +30,14 @@ package struct ComparedTable: Codable, Sendable, Equatable {
         }
     }
 
-    /// Where the checksums are: each server computes its own, because the statement is replicated as it is.
+    /// The table that stores checksums. Each server computes its own, because the INSERT is replicated as a statement.
     package static let results = "mysql.wolfscale_checks"
 
     package var schema: String
     package var name: String
     var columns: [String]
     var key: [KeyColumn]
-    /// Of the columns, those of type FLOAT.
+    /// The names of the FLOAT columns.
     var floats: Set<String> = []
 
     init(schema: String, name: String, columns: [String], key: [KeyColumn]) {
@@ -51,7 +52,7 @@ package struct ComparedTable: Codable, Sendable, Equatable {
 
     // MARK: Statements
 
-    /// The last key of the next `rows` rows.
+    /// A query for the key of the range's row number `rows`. It returns nothing if the range has fewer rows.
     package func boundary(of range: Range, rows: Int) -> String {
         let order = key.map(\.quoted).joined(separator: ", ")
         return """
@@ -67,7 +68,7 @@ package struct ComparedTable: Codable, Sendable, Equatable {
         """
     }
 
-    /// One result for each row, called by its key.
+    /// A statement that stores one checksum for each row of the range, named after the row's key.
     package func rows(of range: Range, run: String) -> String {
         """
         INSERT INTO \(Self.results) SELECT '\(run)', \(rowName), 1, \(rowChecksum) \
@@ -81,7 +82,7 @@ package struct ComparedTable: Codable, Sendable, Equatable {
         return "LEFT(CONCAT_WS(',', \(names)), 250)"
     }
 
-    /// For servers whose rows are seen as of the same transaction: gives the checksum, and stores nothing.
+    /// A query that returns the range's checksum without storing it. Use it on snapshots of the same transaction.
     package func sum(of range: Range) -> String {
         """
         SELECT '', COUNT(*), COALESCE(BIT_XOR(\(rowChecksum)), 0) \
@@ -89,7 +90,7 @@ package struct ComparedTable: Codable, Sendable, Equatable {
         """
     }
 
-    /// The same for each of the first rows.
+    /// A query for the key and checksum of each of the range's first `rowsMax` rows.
     package func sums(of range: Range, rowsMax: Int) -> String {
         """
         SELECT \(rowName), 1, \(rowChecksum) FROM \(quoted) FORCE INDEX (PRIMARY) WHERE \(condition(range)) \
@@ -97,11 +98,11 @@ package struct ComparedTable: Codable, Sendable, Equatable {
         """
     }
 
-    /// Over all rows, for two servers that stand at the same transaction.
+    /// A query for the row count and checksum of the whole table.
     package var wholeChecksum: String { "SELECT COUNT(*), COALESCE(BIT_XOR(\(rowChecksum)), 0) FROM \(quoted)" }
 
-    /// By column, so that NULL, and columns in different character sets, are no trouble. CRC32 is linear: without the factor, the same
-    /// change in two rows would not show in the XOR of their checksums.
+    /// An SQL expression for a row's checksum. Hashing each column separately copes with NULL and with mixed character
+    /// sets. CRC32 is linear: without the factor, the same change in two rows would cancel out in the XOR.
     private var rowChecksum: String {
         let parts = columns.map { column in
             let name = SQLSession.quoted(column)
@@ -124,7 +125,8 @@ package struct ComparedTable: Codable, Sendable, Equatable {
         return both.isEmpty ? "TRUE" : both.joined(separator: " AND ")
     }
 
-    /// `a > 1 OR (a = 1 AND b > 2)`: the server finds such ranges by the index, and row values not always.
+    /// Expands a key comparison to `a > 1 OR (a = 1 AND b > 2)`. With `(a, b) > (1, 2)`, the server may not use the
+    /// index.
     private func compare(_ values: ArraySlice<String>, _ index: Int, _ sign: String, isInclusive: Bool) -> String {
         guard let value = values.first else { return "TRUE" }
         let column = key[index].quoted
@@ -134,7 +136,7 @@ package struct ComparedTable: Codable, Sendable, Equatable {
             "\(column) \(sign) \(value) OR (\(column) = \(value) AND (\(compare(rest, index + 1, sign, isInclusive: isInclusive))))"
     }
 
-    // MARK: Finding them
+    // MARK: Listing tables
 
     package struct Found: Sendable {
         package var tables: [ComparedTable] = []
@@ -143,9 +145,10 @@ package struct ComparedTable: Codable, Sendable, Equatable {
         package var unreadable: [(table: String, reason: String)] = []
     }
 
-    /// - Parameters:
-    ///   - only: `schema.table`; nil: all of them.
-    ///   - needsKey: Leaves out tables that cannot be read in ranges.
+    /// Lists the tables whose rows can be compared.
+    ///
+    /// - Parameter only: One table as `schema.table`; nil for all tables.
+    /// - Parameter needsKey: Whether to skip tables that cannot be read in primary key ranges.
     package static func find(
         only: String? = nil, needsKey: Bool = true, _ session: SQLSession
     ) throws(SQLError) -> Found {
@@ -186,7 +189,7 @@ package struct ComparedTable: Codable, Sendable, Equatable {
                 found.unreadable.append((name.description, reason))
                 continue
             }
-            // Somebody may have dropped it meanwhile.
+            // A table without columns was dropped between the queries.
             guard let columns = columns[name] else { continue }
             let table = ComparedTable(name, columns: columns, key: keys[name]?.compactMap { $0[2] } ?? [])
             let types = Dictionary(columns.map { ($0[2], $0[3] ?? "") }) { first, _ in first }
@@ -244,7 +247,7 @@ package struct TableCheck: Codable, Sendable, Hashable {
         self.checksum = checksum
     }
 
-    /// An entry in a list of names, which has no checksums.
+    /// Wraps a plain name, for responses that list names instead of checksums.
     package init(name: String) { self.init(item: name, rows: "", checksum: "") }
 
     package init(_ row: [String?]) {
@@ -263,7 +266,7 @@ package struct TableCheck: Codable, Sendable, Hashable {
         }
     }
 
-    /// The items that are missing in one of the lists, or differ; nil if a list was cut at `max`, so that nobody knows.
+    /// The items that differ or are missing from one list; nil if a list may have been truncated at `max`.
     package static func differing(_ one: [TableCheck], _ other: [TableCheck], max: Int) -> [String]? {
         guard one.count < max, other.count < max else { return nil }
         return Set(Set(one).symmetricDifference(other).map(\.item)).sorted()

@@ -6,11 +6,11 @@ package enum CreateTableStatement {
     /// A literal in the definition of a `CHAR`, `VARCHAR`, `ENUM` or `SET` column. Names are between backquotes.
     enum Literal: Equatable {
         case defaultValue(column: String)
-        /// - Parameter number: What selects this member when it is assigned to the column.
+        /// A member of an ENUM or SET. Assigning `number` to the column selects it.
         case member(column: String, number: UInt64)
     }
 
-    /// - Parameter table: Its name, between backquotes.
+    /// - Parameter table: The table's name, quoted with backticks.
     package static func read(_ table: String, isSequence: Bool, _ session: SQLSession) throws(SQLError) -> String {
         var statement: [UInt8] = []
         try session.stream("SHOW CREATE \(isSequence ? "SEQUENCE" : "TABLE") \(table)") { row in
@@ -55,7 +55,7 @@ package enum CreateTableStatement {
         return String(decoding: result, as: UTF8.self)
     }
 
-    /// Follows the literals of one column's definition.
+    /// Tracks which literal of a column definition the parser has reached.
     private struct Column {
         private let name: String
         private let isSet: Bool

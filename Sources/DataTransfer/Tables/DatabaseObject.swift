@@ -4,16 +4,16 @@ import MariaDBClient
 
 /// Something in a database that has no rows: an account, a trigger, a routine, a view or an event.
 package struct DatabaseObject: Codable, Equatable, Sendable {
-    /// For people.
+    /// The object's kind and name, for messages.
     package var name: String
-    /// What to run to make it, and in which settings.
+    /// The statement that creates the object. The `settings` statements must run first.
     package var statement: String
     package var settings: [String] = []
-    /// Whose account or grant it is.
+    /// For an account, role or grant, the user name that it belongs to.
     package var user: String?
-    /// The `character_set_client` with which it was created.
+    /// The `character_set_client` with which the object was created.
     var characterSet: String?
-    /// Set if its database had another collation when it was created.
+    /// Set if the database's collation has changed since the object was created.
     var databaseCollation: DatabaseCollation?
 
     struct DatabaseCollation: Codable, Equatable, Sendable {
@@ -30,9 +30,9 @@ package struct DatabaseObject: Codable, Equatable, Sendable {
     }
 }
 
-/// Makes objects.
+/// Creates accounts, triggers, routines, views and events on a server.
 package struct ObjectWriter {
-    /// An administrator's.
+    /// A session with administrative privileges on the target server.
     package let cluster: SQLSession
     package let note: (_ name: String, _ error: SQLError) -> Void
 
@@ -44,7 +44,8 @@ package struct ObjectWriter {
     private static let readOnly: UInt32 = 1290
     private static let eventExists: UInt32 = 1537
 
-    /// Views may need other views, and grants need what they are for. So this goes through the list until nothing more succeeds.
+    /// Creates the objects. Views and grants may depend on later objects, so failures are retried until a pass makes no
+    /// progress.
     package func create(_ items: [DatabaseObject]) throws(SQLError) {
         var open = items
         while !open.isEmpty {
@@ -100,12 +101,12 @@ package struct ObjectWriter {
     }
 }
 
-/// Reads the objects of a server.
+/// Reads the definitions of a server's accounts, triggers, routines, views and events.
 package struct ObjectReader {
     package let source: SQLSession
     package let includes: (_ schema: String) -> Bool
     package let note: (_ name: String, _ error: SQLError) -> Void
-    /// Whether accounts that exist where the objects go are made anew.
+    /// Whether the statements replace accounts that already exist on the target.
     package var replacesAccounts = false
     /// Whether programs keep the database collation that they were created with. The writer then alters the database for a moment.
     package var keepsDatabaseCollations = false
@@ -127,7 +128,7 @@ package struct ObjectReader {
             + objects("SELECT TABLE_SCHEMA, 'VIEW', TABLE_NAME FROM information_schema.VIEWS ORDER BY 1, 3")
     }
 
-    /// - Parameter table: Nil for those of all tables.
+    /// - Parameter table: The table whose triggers are read; nil for all tables.
     package func triggers(of table: TableName? = nil) throws(SQLError) -> [DatabaseObject] {
         let condition = try table.map { table throws(SQLError) in
             "WHERE EVENT_OBJECT_SCHEMA = '\(try source.escape(table.schema))' "
@@ -144,14 +145,14 @@ package struct ObjectReader {
         try objects("SELECT EVENT_SCHEMA, 'EVENT', EVENT_NAME FROM information_schema.EVENTS ORDER BY 1, 3")
     }
 
-    /// - Parameter query: Gives schema, kind and name.
+    /// - Parameter query: Returns the schema, kind and name of each object.
     private func objects(_ query: String) throws(SQLError) -> [DatabaseObject] {
         var items: [DatabaseObject] = []
         for row in try source.query(query).rows {
             guard let schema = row[0], let kind = row[1], let name = row[2], includes(schema) else { continue }
             let label = "\(kind.lowercased()) \(schema).\(name)"
             do throws(SQLError) {
-                // Names in this database are then written without it.
+                // After USE, SHOW CREATE prints names in this database without the qualifier.
                 let use = "USE \(SQLSession.quoted(schema))"
                 try source.query(use)
                 let shown =
@@ -181,13 +182,13 @@ package struct ObjectReader {
         return items
     }
 
-    /// Accounts, then what they may do.
+    /// The statements that create all accounts and roles, followed by their grants.
     ///
-    /// - Parameter look: Sees each account's definition.
+    /// - Parameter inspect: Called with each account's CREATE USER statement.
     package func accounts(
         look: (_ statement: String, _ name: String) throws(SQLError) -> Void = { _, _ in }
     ) throws(SQLError) -> [DatabaseObject] {
-        // Roles first: accounts are given them.
+        // Roles come first, because accounts refer to them.
         let rows = try source.query("SELECT User, Host, is_role = 'Y' FROM mysql.user ORDER BY 3 DESC, 1, 2").rows
         var accounts: [DatabaseObject] = []
         var grants: [DatabaseObject] = []
@@ -210,14 +211,15 @@ package struct ObjectReader {
                             user: user))
                 }
                 for row in try source.query("SHOW GRANTS FOR \(name)").rows {
-                    // Every new server gives root this one.
+                    // Every new server already grants root this PROXY privilege.
                     guard let grant = row[0], !grant.hasPrefix("GRANT PROXY ON ``@`%`") else { continue }
                     let statement = Self.withoutPassword(grant)
                     grants.append(DatabaseObject(name: statement, statement: statement, user: user))
                 }
             } catch {
                 guard error.kind == .server else { throw error }
-                // The server itself ignores accounts of host names when it looks none up.
+                // Under `skip_name_resolve`, the server ignores accounts with host names, so that error is not
+                // reported.
                 if error.errno != Self.noSuchUser { note("account \(name)", error) }
             }
         }
@@ -226,7 +228,7 @@ package struct ObjectReader {
 
     private static let noSuchUser: UInt32 = 1133
 
-    /// A grant that has the password would change that of an account in the cluster.
+    /// Removes the IDENTIFIED clause from a GRANT, which would change the password of an existing account.
     static func withoutPassword(_ grant: String) -> String {
         guard let place = grant.range(of: " IDENTIFIED ") else { return grant }
         let rest = grant[place.upperBound...]

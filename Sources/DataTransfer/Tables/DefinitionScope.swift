@@ -1,12 +1,12 @@
-/// A part of the definitions that one statement reads.
+/// A group of schema or account definitions that one query reads and checksums.
 package enum DefinitionScope: Codable, Sendable, Hashable {
-    /// Accounts, roles, rights and `CREATE SERVER`. - Parameter except: Users that each server has for itself.
+    /// Accounts, roles, privileges and `CREATE SERVER` entries, except those of users that are local to each server.
     case accounts(except: [String])
     case routines
-    /// Databases and triggers.
+    /// The definitions of databases and triggers.
     case databases
     case tables(TableRange)
-    /// How they count, not where they stand. A server that lacks one of them fails at the statement.
+    /// The options of sequences, without their current values. The query fails on a server that lacks one of them.
     case sequences([TableRange.Name])
 
     /// A scope gets a new key when its content changes. Sites with different releases then skip the comparison, instead of

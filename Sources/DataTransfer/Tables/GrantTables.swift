@@ -14,7 +14,7 @@ package struct GrantTables: Codable, Equatable, Sendable {
             columns.firstIndex(of: column).flatMap { row.indices.contains($0) ? row[$0] : nil }
         }
 
-        /// Nil for a row of `mysql.servers`.
+        /// The account that a row belongs to; nil for a row of `mysql.servers`.
         func account(of row: [String?]) -> Account? {
             guard let user = value("User", of: row), let host = value("Host", of: row) else { return nil }
             return Account(user: user, host: host)
@@ -39,11 +39,10 @@ package struct GrantTables: Codable, Equatable, Sendable {
     ]
     private static let rowsPerStatement = 100
 
-    /// Leaves out the accounts that each server has for itself, but not their role memberships.
+    /// Reads the grant tables. Skips built-in accounts such as `root@localhost`, but not their role memberships.
     ///
-    /// - Parameters:
-    ///   - session: Has ``SessionDefaults``.
-    ///   - agent: The user name of the agent's account, which is left out.
+    /// - Parameter session: Must use ``SessionDefaults``.
+    /// - Parameter agent: The user name of the agent's account, which is skipped.
     package init(readFrom session: SQLSession, except agent: String) throws(SQLError) {
         var tables: [Table] = []
         for name in Self.names {
@@ -63,7 +62,7 @@ package struct GrantTables: Codable, Equatable, Sendable {
         Set(tables.filter { $0.name == "global_priv" }.flatMap { table in table.rows.compactMap(table.account) })
     }
 
-    /// Its accounts, roles and servers, named as `wolfscale verify` names them.
+    /// The accounts, roles and servers in these tables, named as in the output of `wolfscale verify`.
     package var objects: Set<String> {
         let servers = tables.flatMap { table in table.rows.compactMap { table.value("Server_name", of: $0) } }
         return Set(accounts.subtracting([.everyone]).map(\.name) + servers.map { "server \($0)" })

@@ -10,7 +10,7 @@ import Synchronization
 package enum LargePacketSession {
     package static let packetBytesMax = 1 << 30
 
-    /// Without it, one call could take the value that another has raised for the one to restore.
+    /// Serialises logins. Otherwise one call could save, and later restore, the limit that another has raised.
     private static let lock = NSLock()
 
     package static func open(_ login: SQLConfiguration) throws(SQLError) -> SQLSession {

@@ -6,7 +6,7 @@ import Synchronization
 ///
 /// It has one user at a time. Only ``interrupt()`` may be called from any thread.
 package final class RowSession: @unchecked Sendable {
-    /// Writes a single row that exceeds Galera's write set limit in some other way.
+    /// The fallback for writing a single row that exceeds Galera's write set limit.
     package typealias OversizedRowWriter = @Sendable (_ statement: [UInt8]) throws -> Void
 
     private let login: SQLConfiguration
@@ -20,7 +20,7 @@ package final class RowSession: @unchecked Sendable {
     private static let attemptsMax = 60
     private static let packetOverheadBytes = 16
 
-    /// - Parameter login: Gets the settings that ``TableRows`` counts on, after its own initial statements.
+    /// Connects, and applies the session settings that ``TableRows`` needs after the login's own initial statements.
     package init(_ login: SQLConfiguration, writeOversizedRow: OversizedRowWriter? = nil) throws(SQLError) {
         var login = login
         login.initStatements += Self.settings
@@ -79,7 +79,7 @@ package final class RowSession: @unchecked Sendable {
         error.kind == .server && (error.message.contains("writeset size") || error.message.contains("wsrep_max_ws_"))
     }
 
-    /// Servers abort a transaction that conflicts with another, and Galera refuses all for a moment when a node joins or leaves.
+    /// Executes a statement, retrying after lock conflicts and while Galera refuses queries during a membership change.
     private func execute(_ statement: [UInt8]) throws(SQLError) -> UInt64 {
         let session = session.withLock { $0 }
         var attempt = 1

@@ -3,7 +3,7 @@ import MariaDBClient
 
 /// A session that sees all rows as of one transaction, until it is closed.
 package final class RowSnapshot: Sendable {
-    /// That transaction, for each domain.
+    /// The GTID position of the snapshot.
     package let position: GTIDPosition
     private let runner: SQLRunner
 
@@ -32,7 +32,7 @@ package final class RowSnapshot: Sendable {
 
     package func close() { runner.close() }
 
-    /// Reads rows. Throws if the transaction has ended meanwhile: a change of a table's definition ends it.
+    /// Runs queries in the snapshot. Throws if its transaction has ended, which a DDL statement can cause.
     package func read<Value: Sendable>(
         _ body: @escaping @Sendable (SQLSession) throws(SQLError) -> Value
     ) async throws(SQLError) -> Value {

@@ -1,20 +1,21 @@
 import MariaDBClient
 
-/// Makes INSERT statements of rows as the server sends them. Texts stay in their own character set: the statement is for a session
-/// with `SET NAMES binary`.
+/// Builds multi-row INSERT statements from result rows. Strings keep their own character set, so the statements need
+/// `SET NAMES binary`.
 struct RowText {
     enum Kind {
-        /// As it is.
+        /// A value that is written without quotes.
         case number
         case text
-        /// Of a type that takes bytes for its inner form, as UUID.
+        /// A value such as a UUID, which needs a character set introducer. A binary string would be taken for its
+        /// internal form.
         case ascii
 
         init(dataType: String) {
             self =
                 switch dataType.lowercased() {
                 case "tinyint", "smallint", "mediumint", "int", "bigint", "decimal", "float", "double", "year": .number
-                // ``TableRows`` reads their numeric values.
+                // ``TableRows`` reads ENUM and SET columns as numbers.
                 case "enum", "set": .number
                 case "uuid", "inet4", "inet6": .ascii
                 default: .text
@@ -44,7 +45,7 @@ struct RowText {
 
     var isFull: Bool { statement.count >= Self.bytesMax }
 
-    /// - Returns: nil if there are no rows.
+    /// Returns the INSERT built so far and starts a new one; nil if it has no rows.
     mutating func take() -> [UInt8]? {
         guard statement.count > head.count else { return nil }
         defer { begin() }
@@ -88,7 +89,7 @@ struct RowText {
             } else if byte == UInt8(ascii: "'") || byte == UInt8(ascii: "`") {
                 quote = byte
             } else if byte == UInt8(ascii: "(") {
-                // The first list has the column names.
+                // The first parenthesised list holds the column names; the others are rows.
                 lists += 1
                 if lists == 2 { firstRow = index }
                 if lists > 2 {

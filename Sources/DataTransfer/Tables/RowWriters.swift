@@ -4,7 +4,7 @@ import MariaDBClient
 /// Executes INSERT statements in several sessions at once, in any order.
 package final class RowWriters: @unchecked Sendable {
     private let condition = NSCondition()
-    // Under the condition:
+    // Guarded by `condition`:
     private var queue: [[UInt8]] = []
     private var busy = 0
     private var failure: (any Error)?
@@ -24,7 +24,7 @@ package final class RowWriters: @unchecked Sendable {
         }
     }
 
-    /// Waits while the server is slower than the source.
+    /// Queues an INSERT. Blocks while the queue is full.
     package func write(_ statement: [UInt8]) throws {
         condition.lock()
         defer { condition.unlock() }
@@ -34,7 +34,7 @@ package final class RowWriters: @unchecked Sendable {
         condition.broadcast()
     }
 
-    /// - Returns: how many rows were written since the beginning.
+    /// Waits for all queued statements, and returns the total number of rows written.
     @discardableResult
     package func finish() throws -> UInt64 {
         condition.lock()
@@ -44,7 +44,7 @@ package final class RowWriters: @unchecked Sendable {
         return rows
     }
 
-    /// From any thread.
+    /// Aborts all writes. May be called from any thread.
     package func close() {
         condition.lock()
         isOver = true

@@ -1,6 +1,6 @@
 import MariaDBClient
 
-/// What every server has by itself. It is no application's, so copies leave it out.
+/// Recognises the built-in databases and accounts that every server has, and that copies skip.
 package enum ServerOwned {
     private static let databases: Set = ["mysql", "sys", "information_schema", "performance_schema"]
 
@@ -18,14 +18,15 @@ package enum ServerOwned {
         }
     }
 
-    /// The same without the role `PUBLIC`, whose privileges belong to the applications.
+    /// Whether an account is built in. The role `PUBLIC` does not count, because its privileges belong to the
+    /// applications.
     package static func isLocalAccount(user: String, host: String) -> Bool {
         user.lowercased() != "public" && isAccount(user: user, host: host)
     }
 }
 
 extension SQLSession {
-    /// By name, without the server's own.
+    /// The sorted names of all databases except the system ones.
     package func applicationDatabases() throws(SQLError) -> [String] {
         try query("SELECT SCHEMA_NAME FROM information_schema.SCHEMATA ORDER BY 1").rows.compactMap { $0[0] }
             .filter { !ServerOwned.isDatabase($0) }

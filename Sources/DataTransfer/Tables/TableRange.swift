@@ -1,6 +1,6 @@
 import MariaDBClient
 
-/// Some of a server's tables, in the order of their names. The server opens no others when it reads from `information_schema`.
+/// A range of table names. Restricting an `information_schema` query to it keeps the server from opening other tables.
 package struct TableRange: Codable, Sendable, Hashable {
     package struct Name: Codable, Sendable, Hashable {
         package var schema: String
@@ -11,13 +11,13 @@ package struct TableRange: Codable, Sendable, Hashable {
             self.table = table
         }
 
-        /// - Parameter row: Begins with both names.
+        /// - Parameter row: A result row that starts with the schema and the table name.
         init?(_ row: [String?]) {
             guard let schema = row[0], let table = row[1] else { return nil }
             self.init(schema: schema, table: table)
         }
 
-        /// - Parameter text: `schema.table`; nil when it is not.
+        /// Parses `schema.table`; nil if the text has no dot.
         package init?(_ text: String) {
             let parts = text.split(separator: ".", maxSplits: 1)
             guard parts.count == 2 else { return nil }
@@ -27,11 +27,11 @@ package struct TableRange: Codable, Sendable, Hashable {
         package var description: String { "\(schema).\(table)" }
     }
 
-    /// Nil: from the first one on.
+    /// The exclusive lower bound; nil to start at the first table.
     var after: Name?
-    /// Nil: to the last one.
+    /// The inclusive upper bound; nil to end at the last table.
     var through: Name?
-    /// Then there is no other.
+    /// If set, the range holds only this table, and the bounds are ignored.
     var only: Name?
 
     package init(after: Name? = nil, through: Name? = nil, only: Name? = nil) {
@@ -79,8 +79,7 @@ package struct TableRange: Codable, Sendable, Hashable {
         ).rows.compactMap { Name($0) }
     }
 
-    /// Cuts all tables into ranges of so many.
-    /// - Parameter names: Sorted as the server sorts them.
+    /// Splits the tables into ranges of `size` tables. `names` must be in the server's sort order.
     package static func parts(of names: [Name], size: Int) -> [TableRange] {
         let ends = stride(from: size - 1, to: names.count - 1, by: size).map { Optional(names[$0]) }
         return zip([nil] + ends, ends + [nil]).map { TableRange(after: $0, through: $1) }

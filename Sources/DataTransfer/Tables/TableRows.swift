@@ -1,7 +1,7 @@
 import MariaDBClient
 
-/// Reads all rows of a table as INSERT statements, for ``RowWriters``. Computed columns are left out, and a versioned table's past
-/// comes along.
+/// Reads all rows of a table as INSERT statements. Skips generated columns, and includes the history if `isVersioned`
+/// is set.
 package struct TableRows {
     package let schema: String
     package let name: String
@@ -13,16 +13,15 @@ package struct TableRows {
         self.isVersioned = isVersioned
     }
 
-    /// For the session that reads. Texts stay in their own character sets.
+    /// The settings for the session that reads rows. Strings keep their own character sets.
     package static let settings = [
         SessionDefaults.statement, "SET SESSION net_write_timeout = 86400, character_set_results = binary",
     ]
 
     private var quoted: String { SQLSession.quoted(schema) + "." + SQLSession.quoted(name) }
 
-    /// - Parameters:
-    ///   - target: The table of the statements, between backquotes.
-    ///   - send: Takes one statement after the other; may wait.
+    /// - Parameter target: The quoted name of the table to insert into.
+    /// - Parameter send: Called with each INSERT statement; may block.
     package func read(_ session: SQLSession, into target: String, _ send: ([UInt8]) throws -> Void) throws {
         var columns = try session.execute(
             """
@@ -31,16 +30,16 @@ package struct TableRows {
             AND (IS_GENERATED = 'NEVER' OR GENERATION_EXPRESSION IN ('ROW START', 'ROW END')) ORDER BY ORDINAL_POSITION
             """, [.string(schema), .string(name)]
         ).rows.map { (name: SQLSession.quoted($0[0] ?? ""), type: $0[1] ?? "", isPeriod: $0[2] != "") }
-        // Unless the definition names them, they are hidden.
+        // The period columns of a versioned table are hidden unless its definition names them.
         if isVersioned, !columns.contains(where: \.isPeriod) {
             columns += ["row_start", "row_end"].map { (name: $0, type: "timestamp", isPeriod: true) }
         }
         guard !columns.isEmpty else { return }
         let selected = columns.map { column in
             switch column.type {
-            // FLOAT would come with six digits.
+            // The server prints a FLOAT with only six digits.
             case "float": "CAST(\(column.name) AS DOUBLE)"
-            // As text, an invalid value cannot be told from the member ''.
+            // As text, an invalid ENUM value looks the same as the member ''.
             case "enum", "set": "CAST(\(column.name) AS UNSIGNED)"
             default: column.name
             }
@@ -52,7 +51,7 @@ package struct TableRows {
             guard let statement = text.take() else { return }
             do { try send(statement) } catch {
                 failure = error
-                // Else the rest of the table would be read first.
+                // Without the interrupt, the client library would first read the rest of the table.
                 session.interrupt()
                 throw SQLError(kind: .client, message: "\(error)")
             }

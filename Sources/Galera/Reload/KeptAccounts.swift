@@ -5,7 +5,8 @@ import MariaDBClient
 package enum KeptAccounts {
     private static let table = "mysql.wolfscale_kept_accounts"
 
-    /// - Returns: names as in ``GrantTables/objects``.
+    /// Reads the names of the preserved accounts, in the form of ``GrantTables/objects``. Empty if the site was never
+    /// reloaded.
     package static func read(_ session: SQLSession) throws(SQLError) -> [String] {
         do throws(SQLError) { return try session.query("SELECT name FROM \(table)").rows.compactMap { $0[0] } } catch {
             // The site was never loaded.
@@ -14,7 +15,7 @@ package enum KeptAccounts {
         }
     }
 
-    /// Replaces the list, on all nodes of the cluster.
+    /// Replaces the list of preserved accounts on all nodes of the cluster.
     static func record(_ names: Set<String>, _ session: SQLSession) throws(SQLError) {
         try session.query(
             "CREATE OR REPLACE TABLE \(table) (name VARCHAR(400) COLLATE utf8mb4_bin PRIMARY KEY) ENGINE=InnoDB ROW_FORMAT=DYNAMIC"

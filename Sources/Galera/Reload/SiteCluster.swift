@@ -6,22 +6,23 @@ import Platform
 import Probes
 import ReplicatedLog
 
-/// The Galera cluster that is being loaded: which one it is now, and what has to be the same on all its nodes.
+/// The Galera cluster that a reload writes to: its current identity, and the steps that must reach all its nodes.
 @NodeLoop
 package struct SiteCluster {
     private let bridge: BridgeDriver
-    /// Where the copy is written.
+    /// The node through which the copy is written.
     package let endpoint: SiteEndpoint
     private let others: [SiteEndpoint]
     private let stateID: String
     let domain: UInt32
 
-    /// Whether it is another cluster than the one that the membership knows.
+    /// Whether the cluster's UUID differs from the one in the membership.
     var isNew: Bool { bridge.identity.map { $0.stateID != stateID } ?? false }
     var login: SQLConfiguration { bridge.login(to: endpoint) }
     var nodes: [SQLConfiguration] { ([endpoint] + others).map { bridge.login(to: $0) } }
 
-    /// All nodes of the cluster must answer: each gets some of it by itself. The cluster may have been made anew.
+    /// Probes the site's cluster, which may have been bootstrapped again. All nodes must answer, because Galera does
+    /// not replicate every part of a reload.
     package static func find(_ configuration: Configuration, _ bridge: BridgeDriver) async throws
         -> SiteCluster
     {
@@ -75,11 +76,11 @@ package struct SiteCluster {
 
     /// What a cluster with a new UUID holds in its own GTID domain, compared with the log.
     package enum HistoryMatch {
-        /// Its binlogs continue where the log ends, so what it wrote since can be shipped or exported as usual.
+        /// The cluster's binlogs continue where the log ends, so its later writes can be shipped or exported as usual.
         case continuesLog
-        /// Its binlogs hold no writes of its own.
+        /// The cluster's binlogs hold no writes of its own.
         case empty
-        /// It has writes, and their GTIDs may be those of other transactions in the log.
+        /// The cluster has writes whose GTIDs may belong to other transactions in the log.
         case unrelated
     }
 
@@ -105,7 +106,7 @@ package struct SiteCluster {
         return identity
     }
 
-    /// Nobody writes, and no channel of ours applies anything.
+    /// Fences all nodes, and removes the bridge's replication channel from them.
     func close() async throws {
         let failures = await bridge.site.failures(at: [endpoint] + others) { endpoint in
             try await GaleraSite.fence(endpoint)
@@ -119,7 +120,8 @@ package struct SiteCluster {
         bridge.holder = nil
     }
 
-    /// Makes the mark, as a transaction after all that the log knows of this cluster's domain.
+    /// Writes the marker of an unfinished reload, with a GTID above `sequence`, the log's last one in this cluster's
+    /// domain.
     func begin(above sequence: UInt64) async throws {
         try await endpoint.control.query(
             "CREATE TABLE IF NOT EXISTS \(ReloadMark.table) (id TINYINT PRIMARY KEY, mark CHAR(36)) ENGINE=InnoDB"
@@ -127,7 +129,8 @@ package struct SiteCluster {
         try await write("REPLACE INTO \(ReloadMark.table) VALUES (1, UUID())", above: sequence)
     }
 
-    /// - Parameter accepting: Everything of this cluster's own through here; what it holds now if it is missing.
+    /// The identity to record in the membership. It accepts the cluster's own writes through `last`, or all present
+    /// ones if that is nil.
     package func identity(accepting last: GTID?) async throws -> GaleraIdentity {
         var state = GTIDState()
         if let last {
@@ -142,7 +145,8 @@ package struct SiteCluster {
             stateID: stateID, domain: domain, baseline: "", accepted: state.description)
     }
 
-    /// The GTID that will remove the mark: the next one. Nobody else writes.
+    /// Predicts the GTID of the transaction that will remove the reload marker. It is the next one, because the site is
+    /// fenced.
     func lastWrite() async throws -> GTID {
         let number = try await write("REPLACE INTO \(ReloadMark.table) VALUES (1, UUID())", above: 0)
         let seen = try await bridge.look(at: endpoint)
@@ -150,16 +154,16 @@ package struct SiteCluster {
         return GTID(domain: domain, server: server, sequence: number + 1)
     }
 
-    /// Has every node know where the copy stands, and removes the mark.
+    /// Sets `gtid_slave_pos` to the copy's position on every node, and removes the reload marker.
     func finish(at position: GTIDPosition, domains: Set<UInt32>, with last: GTID) async throws {
         for endpoint in [endpoint] + others {
             let seen = try await bridge.look(at: endpoint)
             var target = GTIDPosition(seen.slavePosition.gtids.filter { !domains.contains($0.domain) })
-            // With the domains of other sources: they show the primary site that the copy has those transactions.
+            // Include the domains of external sources: they show the primary site that the copy has those transactions.
             for gtid in position.gtids where !GaleraSetting.isLocalDomain(gtid.domain, ofAny: domains) {
                 target.advance(to: gtid)
             }
-            // A server refuses a position before what its own log holds.
+            // A server rejects a `gtid_slave_pos` that is behind its own binlog.
             for own in seen.binlogPosition.gtids
             where own.domain == domain || target[own.domain] != nil && !domains.contains(own.domain) {
                 target.advance(to: own)
@@ -168,7 +172,7 @@ package struct SiteCluster {
                 try session.query("SET GLOBAL gtid_slave_pos = '\(target)'")
             }
         }
-        // Removing the table as well would be one transaction more.
+        // The marker's table stays, because dropping it would take another GTID.
         let number = try await bridge.write(
             "DELETE FROM \(ReloadMark.table)", as: last.sequence, at: endpoint)
         guard number == last.sequence else {
@@ -176,7 +180,8 @@ package struct SiteCluster {
         }
     }
 
-    /// Rows take a sequence number along to the other nodes. Definitions do not: the nodes would count apart.
+    /// Writes rows with a GTID above `sequence`. DDL would not carry that number to the other nodes, whose GTIDs would
+    /// then diverge.
     @discardableResult
     private func write(_ statement: String, above sequence: UInt64) async throws -> UInt64 {
         let own = try await bridge.look(at: endpoint).binlogState.position[domain]?.sequence ?? 0
@@ -196,9 +201,11 @@ extension SiteReload {
 }
 
 extension BridgeDriver {
-    /// A cluster that was made from a copy counts from the number of the other one's. Its transactions would pass for old ones.
+    /// Advances the cluster's GTID sequence past the log's. A cluster that was seeded from a copy continues the other
+    /// site's count, so its transactions would be mistaken for old ones.
     ///
-    /// FLUSH needs no privilege on a table, but takes no number along to the other nodes. So each gets one, and then all have the last.
+    /// FLUSH needs no table privilege, but does not carry its sequence number to the other nodes, so it runs on each of
+    /// them.
     package func continueCount(at endpoint: SiteEndpoint, _ seen: GaleraObservation, after logged: GTIDPosition)
         async throws
     {
@@ -216,9 +223,10 @@ extension BridgeDriver {
         }
     }
 
-    /// The number counts for the next transaction only. A cluster may be further than its binlogs: what changed nothing has a number too.
+    /// Executes a statement with the GTID sequence number `sequence`, or a higher one if that is taken. A cluster can
+    /// be ahead of its binlogs, because transactions that change nothing use up numbers too.
     ///
-    /// - Returns: the number that the transaction got.
+    /// - Returns: The sequence number that the transaction got.
     @discardableResult
     func write(
         _ statement: String, as sequence: UInt64, at endpoint: SiteEndpoint
@@ -230,7 +238,7 @@ extension BridgeDriver {
                     try session.query("SET SESSION wsrep_gtid_seq_no = \(number)")
                     break
                 } catch {
-                    // Not above the present one.
+                    // Error 1231 means that the sequence number is not above the current one.
                     guard error.errno == 1231, step < 1 << 40 else { throw error }
                     (number, step) = (number + step, step * 2)
                 }
@@ -240,7 +248,7 @@ extension BridgeDriver {
         }
     }
 
-    /// Whichever cluster it belongs to now.
+    /// Probes a node without checking which cluster it belongs to.
     package func look(at endpoint: SiteEndpoint) async throws(SQLError) -> GaleraObservation {
         try await endpoint.control.run(deadline: .seconds(8)) { session throws(SQLError) in
             try GaleraProbe.observeInSync(session, channel: GaleraSite.channelName)

@@ -3,27 +3,27 @@ import ClusterCore
 import DataTransfer
 import Foundation
 
-/// What one site of a bridge sends to the other when that gets its data. On the line, and in the spool: a byte for the kind, the
-/// payload's length as u32 in network order, and the payload, compressed.
+/// A message in the logical copy that one site of a bridge sends to another. Each is one frame of a ``FrameFormat``,
+/// with a compressed payload.
 enum SiteCopyFrame: Equatable, Sendable {
     case beginning(SiteCopyBeginning)
-    /// Definitions. Some may need others that follow.
+    /// Objects to create. Some may depend on later ones.
     case objects([DatabaseObject])
-    /// One INSERT. Those between two frames of another kind may run in any order, and at once.
+    /// One INSERT. Consecutive frames of this kind may run concurrently and in any order.
     case rows([UInt8])
-    /// One INSERT into a table that Galera does not replicate: for every node.
+    /// One INSERT into a table that Galera does not replicate, so it runs on every node.
     case localRows([UInt8])
-    /// Everything has been sent; with what was left out.
+    /// The copy is complete. `notes` names the objects that could not be read.
     case end(notes: [String])
     case failed(String)
 }
 
 struct SiteCopyBeginning: Codable, Equatable, Sendable {
-    /// The copy holds everything through here.
+    /// The GTID state of the copy's snapshot.
     var position: GTIDState
-    /// How much the tables hold, as the server estimates it.
+    /// The server's estimate of the size of all tables.
     var bytes: UInt64
-    /// Nil from an earlier release, which sends accounts as statements only.
+    /// The source's grant tables; nil from an earlier release, which sends accounts only as statements.
     var grantTables: GrantTables?
 
     init(position: GTIDState, bytes: UInt64, grantTables: GrantTables? = nil) {
@@ -33,7 +33,7 @@ struct SiteCopyBeginning: Codable, Equatable, Sendable {
     }
 }
 
-/// What the receiving site asks for, as one line of JSON. After a cut it asks for the same copy from where it stopped.
+/// The request for a site copy, sent as one line of JSON. After an outage, the same `id` resumes the copy at `offset`.
 struct SiteCopyRequest: Codable, Equatable, Sendable {
     var id: String
     var offset: UInt64

@@ -46,7 +46,7 @@ final class SiteCopyNodes: Sendable {
         }
     }
 
-    /// From any thread.
+    /// Aborts the writes on all nodes. May be called from any thread.
     func close() {
         state.withLock { state in
             state.isClosed = true

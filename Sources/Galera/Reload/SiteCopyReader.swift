@@ -44,7 +44,7 @@ struct SiteCopyReader {
         var accounts: [DatabaseObject]
         var grantTables: GrantTables
 
-        /// Counters change all the time.
+        /// The CREATE TABLE statements without their AUTO_INCREMENT counters, which change constantly.
         private var lastingCreations: [String] {
             creations.map { $0.statement.replacing(/\ AUTO_INCREMENT=[0-9]+/, with: "") }
         }
@@ -56,7 +56,7 @@ struct SiteCopyReader {
         }
     }
 
-    /// - Parameter send: Takes frame after frame; may wait.
+    /// Reads the whole site, and passes each frame to `send`, which may block.
     func run(_ send: (SiteCopyFrame) throws -> Void) throws {
         let session = try SQLSession(login)
         defer { session.close() }
@@ -68,7 +68,7 @@ struct SiteCopyReader {
         let beginning = SiteCopyBeginning(
             position: GTIDState(position.gtids), bytes: bytes, grantTables: definitions.grantTables)
         try send(.beginning(beginning))
-        // Accounts first: what follows names them as its definers.
+        // Accounts come first, because later objects name them as definers.
         try send(.objects(definitions.accounts.filter { $0.statement.hasPrefix("CREATE") }))
         try send(.objects(definitions.databases))
         try send(.objects(definitions.creations))
@@ -87,7 +87,7 @@ struct SiteCopyReader {
         try send(.end(notes: notes))
     }
 
-    /// Without them, the server leaves out triggers and events silently.
+    /// Requires ALL PRIVILEGES. With fewer, the server silently hides triggers and events.
     private static func requirePrivileges(_ session: SQLSession) throws {
         let grants = try session.query("SHOW GRANTS").rows.compactMap { $0.first ?? nil }
         guard grants.contains(where: { $0.hasPrefix("GRANT ALL PRIVILEGES ON *.*") }) else {
@@ -100,7 +100,7 @@ struct SiteCopyReader {
 
     // MARK: Definitions
 
-    /// Definitions are not part of a snapshot. So they are read before and after it begins, until they are the same.
+    /// Opens the snapshot. It does not cover definitions, so they are read before and after, until both reads agree.
     private func begin(
         _ session: SQLSession, _ notes: inout [String]
     ) throws -> (SQLSession, GTIDPosition, Definitions) {
@@ -144,7 +144,7 @@ struct SiteCopyReader {
             grantTables: try GrantTables(readFrom: session, except: login.user))
     }
 
-    /// As MariaDB itself marks events that come through replication: they run at the primary site.
+    /// Marks an event DISABLE ON SLAVE, as MariaDB's replication does, so that it runs only at the primary site.
     static func disabled(_ event: DatabaseObject) -> DatabaseObject {
         var event = event
         if let place = event.statement.firstRange(of: /PRESERVE ENABLE\b/) {

@@ -5,13 +5,14 @@ import Platform
 import Probes
 import WANLink
 
-/// Gives this site's data to the other sites' agents. One copy for each; it is kept while the line is down.
+/// Serves copies of this site's data to the other sites. Keeps one copy for each, so that it can resume after an
+/// outage.
 @NodeLoop
 package final class SiteCopyServer {
     private unowned let bridge: BridgeDriver
     private let directory: String
     private let logger: Logger
-    /// By the `node.id` of who asked.
+    /// The current copies, by the `node.id` of the receiver.
     private var donors: [String: SiteCopyDonor] = [:]
 
     /// Called before a copy begins.
@@ -54,7 +55,7 @@ package final class SiteCopyServer {
         }
         try await prepare()
         let endpoint = try await quietest()
-        // The line may have been cut meanwhile, and the same copy asked for again. Two snapshots must never share an id.
+        // The receiver may have reconnected and repeated its request meanwhile. Two snapshots must never share an ID.
         if let donor = donors[id], donor.id == request.id { return donor }
         donors.removeValue(forKey: id)?.close()
         let logger = logger
@@ -70,7 +71,7 @@ package final class SiteCopyServer {
         return new
     }
 
-    /// The node with the fewest clients; of equal ones, rather not the one that the bridge reads.
+    /// The node with the fewest clients. In a tie, prefers one that the bridge does not use.
     private func quietest() async throws -> SiteEndpoint {
         var best: (endpoint: SiteEndpoint, clients: Int)?
         for endpoint in bridge.site.endpoints

@@ -15,8 +15,8 @@ final class SiteCopyWriter: @unchecked Sendable {
     /// The source's accounts; nil if it sends them as statements only.
     private var grantTables: GrantTables?
 
-    /// Run before each object, because the one before may have changed these. The source may hold definitions that this server's
-    /// `sql_mode` rejects.
+    /// The session settings that are restored before each object is created. The source may hold definitions that this
+    /// server's `sql_mode` rejects.
     private static let objectSettings =
         "SET NAMES utf8mb4, SESSION sql_mode = 'NO_ENGINE_SUBSTITUTION,ALLOW_INVALID_DATES', time_zone = DEFAULT"
 
@@ -36,10 +36,10 @@ final class SiteCopyWriter: @unchecked Sendable {
         rows = try RowWriters(node) { try nodes.write(rows: $0) }
     }
 
-    /// What was left out.
+    /// Messages about objects that could not be copied.
     var leftOut: [String] { notes.withLock { $0 } }
 
-    /// Removes the cluster's own databases.
+    /// Drops all application databases, before the copy is written.
     func begin(_ beginning: SiteCopyBeginning) throws {
         grantTables = beginning.grantTables
         for name in try administrator.applicationDatabases() {
@@ -61,14 +61,14 @@ final class SiteCopyWriter: @unchecked Sendable {
         case .end(let more):
             try rows.finish()
             try writeGrantTables()
-            // A comparison with a third site may be writing to this table already.
+            // Create the marker table, which a verification against a third site may already be writing to.
             try administrator.query(SiteMarks.definition)
             notes.withLock { $0 += more }
         case .beginning, .failed: break
         }
     }
 
-    /// From any thread.
+    /// Aborts all writes. May be called from any thread.
     func close() {
         rows.close()
         nodes.close()
@@ -79,7 +79,7 @@ final class SiteCopyWriter: @unchecked Sendable {
 
     private func create(_ objects: [DatabaseObject]) throws {
         let failures = try execute(objects)
-        // Without a table, its rows would be missing.
+        // A rejected table or database fails the copy, because its rows would be lost.
         if let first = failures.first(where: { $0.hasPrefix("table ") || $0.hasPrefix("database ") }) {
             throw CopyError("this cluster does not accept \(first)")
         }
@@ -116,7 +116,7 @@ final class SiteCopyWriter: @unchecked Sendable {
         if grantTables == nil { notes.withLock { $0 += failures } }
     }
 
-    /// Such a server refuses `CREATE USER` with a password hash.
+    /// Whether strict password validation is active, under which the server refuses `CREATE USER` with a password hash.
     private func validatesPasswords() throws(SQLError) -> Bool {
         try administrator.query(
             """

@@ -13,10 +13,10 @@ import ReplicatedLog
 import Replication
 import WANLink
 
-/// Replaces the data of this site by the other site's, over the agents' link and by SQL alone.
+/// Replaces this site's data with the primary site's, over the agents' link and using only SQL.
 ///
-/// A table in the cluster says that a copy is unfinished, so that no agent ever feeds half a copy. What the copy itself logs gets GTIDs
-/// of this cluster; they count as known, like accepted orphans.
+/// A marker table shows that a reload is unfinished, so that no agent applies the log to half a copy. The reload's own
+/// writes get GTIDs of this cluster, and are recorded as accepted, like accepted orphans.
 @NodeLoop
 package final class SiteReload: NodeComponent {
     package let environment: NodeEnvironment
@@ -34,7 +34,7 @@ package final class SiteReload: NodeComponent {
         self.bridge = bridge
     }
 
-    /// For `wolfscale status`.
+    /// The progress of a running reload, for `wolfscale status`.
     package var warning: String? {
         guard status.state == .running else { return nil }
         return "loading the other site's data: \(status.description)"
@@ -46,9 +46,10 @@ package final class SiteReload: NodeComponent {
         writer?.close()
     }
 
-    // MARK: When
+    // MARK: Starting a reload
 
-    /// A site without tables has nothing to lose, and one that was half loaded goes on. Called now and then.
+    /// Starts a needed reload automatically if nothing can be lost: the site is empty, or a reload was interrupted.
+    /// Called periodically.
     package func runIfNeeded() {
         if cluster.isLeftBehind, case .following = bridge.bridge.state {
             bridge.handle(
@@ -83,7 +84,7 @@ package final class SiteReload: NodeComponent {
         guard let report = cluster.recentReport(of: other.number) else {
             return "\(other.id) does not answer; see `wolfscale status` there"
         }
-        // One that is being promoted may be waiting for binary logs that are gone: the copy helps it as well.
+        // A site that is being promoted may be waiting for purged binlogs. The reload unblocks it too.
         guard [.primary, .promoting].contains(report.database) else {
             return "the site of \(other.id) is \(report.database). Only the primary site can be copied"
         }
@@ -119,7 +120,7 @@ package final class SiteReload: NodeComponent {
         }
     }
 
-    // MARK: How
+    // MARK: The steps of a reload
 
     private func load() async throws {
         guard let other = cluster.sourceSite, obstacle == nil else {
@@ -147,18 +148,18 @@ package final class SiteReload: NodeComponent {
         status.step = "waiting for the log"
         try await awaitLog(position)
         status.step = "finishing"
-        // Before anything is fed: what the copy itself wrote is this cluster's own.
+        // Accept the reload's own writes before replication starts, so that they do not count as orphans.
         let last = try await cluster.lastWrite()
         try await setGalera(cluster.identity(accepting: last), waits: true)
         try await cluster.finish(at: position, domains: bridge.domains, with: last)
-        // What other sources wrote here before is gone.
+        // The reload has replaced whatever external sources had written to this site.
         bridge.site.memory.foreignBaseline = nil
         bridge.retry()
         logger.notice("the other site's data is loaded", metadata: ["position": "\(position)"])
         history.record("site.reload", "finished, at \(position)")
     }
 
-    /// A node that is restarted, or gets its state from another one, is waited for.
+    /// Waits until all nodes are ready, for example after a restart or a state transfer.
     private func awaitCluster() async throws -> SiteCluster {
         while true {
             do { return try await SiteCluster.find(configuration, bridge) } catch let error as ControlError {
@@ -168,12 +169,12 @@ package final class SiteReload: NodeComponent {
         }
     }
 
-    /// What the log knows of this cluster's domain: new transactions must come after it.
+    /// The log's last sequence number in this cluster's GTID domain. New transactions must come after it.
     private func lastOwnSequence(_ cluster: SiteCluster) async throws -> UInt64 {
         try await bridge.position(through: self.cluster.last)[cluster.domain]?.sequence ?? 0
     }
 
-    /// A site that has diverged knows where its writes part from the log, and exports them by itself.
+    /// Waits for the automatic export of a diverged site's orphans; nil if the site has not diverged.
     private func awaitExport() async throws -> OrphanExport? {
         let deadline = ContinuousClock.now + .seconds(60)
         while case .diverged = bridge.bridge.state, bridge.orphans == nil,
@@ -200,7 +201,7 @@ package final class SiteReload: NodeComponent {
         let endpoint = bridge.site.chosen ?? cluster.endpoint
         guard try await !ReloadMark.isUnfinished(at: endpoint) else { return nil }
         if cluster.isNew {
-            // It may count from the beginning again, so its GTIDs tell nothing.
+            // A new cluster may have restarted its GTID sequence, so its GTIDs cannot be compared with the log.
             return try await Self.isEmpty(endpoint) ? nil : bridge.exportOrphans(from: endpoint, wasSetBack: true)
         }
         if let exported { return exported }
@@ -239,7 +240,7 @@ package final class SiteReload: NodeComponent {
         return own.sequence < last.sequence && !seen.slavePosition.covers(last)
     }
 
-    /// The log must hold what the copy holds: a transaction that it lacks would look like one of this site alone.
+    /// Waits until the log has every transaction of the copy. One that it lacks would look like an orphan of this site.
     private func awaitLog(_ position: GTIDPosition) async throws {
         while true {
             let logged = try await bridge.position(through: cluster.committed)
@@ -250,9 +251,9 @@ package final class SiteReload: NodeComponent {
         }
     }
 
-    /// Has the membership say what this site's cluster is and holds. Returns when that is known here.
+    /// Records this site's Galera identity in the membership, and returns when this node has the new membership.
     ///
-    /// - Parameter waits: For a line or a leader that is away, instead of failing.
+    /// - Parameter waits: Whether to wait for an unreachable leader instead of failing.
     package func setGalera(_ galera: GaleraIdentity, waits: Bool = false) async throws {
         let taken = cluster.membership.members.first {
             $0.number != identity.number && $0.galera?.stateID == galera.stateID
@@ -271,7 +272,7 @@ package final class SiteReload: NodeComponent {
         bridge.site.expected = galera
     }
 
-    /// - Returns: nil when this node's membership has it, else a reason that can pass.
+    /// Asks the leader to record the identity. Returns nil on success, or the reason for a temporary failure.
     private func announce(_ galera: GaleraIdentity) async throws -> String? {
         guard var own = cluster.membership[identity.number] else { throw AgentError("this node is no member") }
         own.galera = galera
@@ -291,9 +292,9 @@ package final class SiteReload: NodeComponent {
         return nil
     }
 
-    // MARK: The line
+    // MARK: Receiving the copy
 
-    /// Reads the copy over as many connections as the line needs.
+    /// Receives and writes the copy, reconnecting after each outage. Returns its GTID position.
     private func fetch(from other: Member, into cluster: SiteCluster) async throws -> GTIDPosition {
         let writer = try await BlockingThread.run("site-copy") {
             [login = cluster.login, nodes = cluster.nodes] in
@@ -332,13 +333,13 @@ package final class SiteReload: NodeComponent {
         return beginning.position.position
     }
 
-    /// - Returns: nil while the line is down.
+    /// Connects to the other site and sends the request; nil while the link is down.
     private func send(_ request: [UInt8], to other: Member, answeredTo reader: CopyChannelReader) async -> (
         any Channel
     )? {
         do {
             let channel = try await peers.transport.openCopy(from: other.number, handler: reader)
-            // If that fails, the channel is closed, and its reader hears of it.
+            // A failed write closes the channel, which the reader notices.
             channel.writeAndFlush(ByteBuffer(bytes: request), promise: nil)
             return channel
         } catch {

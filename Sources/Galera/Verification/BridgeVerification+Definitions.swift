@@ -6,12 +6,11 @@ import ReplicatedLog
 import Replication
 import Verification
 
-/// Compares what the sites hold besides rows.
+/// The comparison of the sites' schema and account definitions.
 extension BridgeVerification {
     private static let passesMax = 3
 
-    /// Notes the differences in the status.
-    /// - Returns: the tables whose rows cannot be compared.
+    /// Compares the definitions and records the differences. Returns the tables whose rows cannot be compared.
     func compareDefinitions(only: String?, with other: Member) async throws -> DifferingTables {
         let name = only.flatMap { TableRange.Name($0) }
         if let only, name == nil { throw AgentError("there is no table \(only); write SCHEMA.TABLE") }

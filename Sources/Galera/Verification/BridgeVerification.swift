@@ -9,15 +9,15 @@ import ReplicatedLog
 import Replication
 import Verification
 
-/// Compares the rows and definitions of a bridge's primary site with those of each other one while clients write.
+/// Compares the rows and definitions of a bridge's primary site with those of each standby site while clients write.
 ///
-/// The other site stops applying for a moment. The primary holds its rows as of some transaction, the other one applies the log
-/// exactly through that transaction, holds its rows too, and goes on. Then both read at leisure. (docs/decisions/0028)
+/// The standby pauses its applier, and the primary opens a snapshot. The standby applies the log exactly through that
+/// snapshot's transaction, opens a snapshot too, and resumes. Then both snapshots are compared. (docs/decisions/0028)
 @NodeLoop
 package final class BridgeVerification: RowComparison, NodeComponent {
     package let environment: NodeEnvironment
     unowned let bridge: BridgeDriver
-    /// This site's part while the other one leads.
+    /// Answers the primary site's requests while this site is a standby.
     package let fed: FedSiteRows
     package var status = VerificationStatus()
     private var work: Task<Void, Never>?
@@ -104,9 +104,9 @@ package final class BridgeVerification: RowComparison, NodeComponent {
         return status
     }
 
-    // MARK: Both sites at one transaction
+    // MARK: Aligning the snapshots
 
-    /// - Returns: this site's rows. The other site holds its own.
+    /// Opens snapshots of the same transaction at both sites, with retries, and returns this site's.
     func align(with other: Member) async throws -> RowSnapshot {
         var reason = ""
         for attempt in 0..<Self.attemptsMax {
@@ -128,7 +128,7 @@ package final class BridgeVerification: RowComparison, NodeComponent {
         _ = try await ask(.hold, other)
         bridge.capture.separatesTransactions = true
         defer { bridge.capture.separatesTransactions = false }
-        // So that there is a transaction after the other site's last one, and in the log.
+        // The marker ensures that the log has a transaction after the point at which the standby has paused.
         try await mark(endpoint)
         let snapshot = try await RowSnapshot(bridge.login(to: endpoint))
         do {

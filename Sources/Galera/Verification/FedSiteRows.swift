@@ -4,7 +4,7 @@ import MariaDBClient
 import Platform
 import Replication
 
-/// The standby site's part of a comparison: its rows as of one transaction, and its definitions.
+/// The standby site's side of a verification: answers with checksums of its snapshot and of its definitions.
 @NodeLoop
 package final class FedSiteRows {
     private unowned let bridge: BridgeDriver
@@ -12,7 +12,7 @@ package final class FedSiteRows {
     private var release: Task<Void, Never>?
     private var expiry: Task<Void, Never>?
 
-    /// The site never stands still for longer, whatever becomes of the one that asked.
+    /// The longest pause of the applier, even if the primary site fails during a verification.
     private static let holdMax = Duration.seconds(10)
     private static let openMax = Duration.seconds(120)
 

@@ -15,12 +15,12 @@ struct SiteDefinitionComparison: Sendable {
     }
 
     private static let tablesPerRange = 500
-    /// An answer must fit into a frame.
+    /// The number of definitions that fit into one response frame.
     private static let definitionsPerAnswer = 700
 
-    /// - Parameter only: Nil for everything.
+    /// - Parameter only: The one table to compare; nil for all definitions.
     func run(only: TableRange.Name?) async throws -> Findings {
-        // Also for one table: it is the first request that an earlier release refuses.
+        // Ask for the agents' users even for one table, so that an earlier release refuses at the first request.
         let agents = try await both(.agentUser)
         var scopes: [DefinitionScope] = []
         var ranges = [TableRange(only: only)]
@@ -42,7 +42,7 @@ struct SiteDefinitionComparison: Sendable {
             keptAtStandby: Set(kept.standby.map(\.item)))
     }
 
-    /// Drops what each server has for itself, and separates the accounts that a reload has kept.
+    /// Drops differences in built-in objects, and separates the accounts that a reload has preserved.
     static func classify(
         _ differences: [ServerDefinitions.Difference], keptAtPrimary: Set<String>, keptAtStandby: Set<String>
     ) -> Findings {
@@ -56,7 +56,7 @@ struct SiteDefinitionComparison: Sendable {
         return findings
     }
 
-    /// A copy leaves these out, so the sites may have them differently.
+    /// Whether the difference is in a built-in database or account. A reload skips those, so they may differ.
     private static func isServerOwned(_ difference: ServerDefinitions.Difference) -> Bool {
         let object = difference.object
         let name = object.drop { $0 != " " }.dropFirst()

@@ -2,16 +2,16 @@ import DataTransfer
 
 /// How a copy fits on the disk of the database that it replaces.
 package enum CopyDiskSpace: Equatable, Sendable {
-    /// The old database stays until the copy follows.
+    /// There is room to keep the old database until the copy replicates.
     case besideOld
-    /// The old database has to go first.
+    /// The copy fits only if the old database is deleted first.
     case insteadOfOld
 
-    /// - Parameter folder: What the message names when there is no room.
+    /// Throws if the copy does not fit at all. `folder` is used only in that error.
     package static func find(
         dataBytes: UInt64, freeBytes: UInt64, oldBytes: UInt64, in folder: String
     ) throws(CopyError) -> CopyDiskSpace {
-        // Preparing writes the log of the copy again, and MariaDB wants some room to start.
+        // `mariadb-backup --prepare` rewrites the redo log, and MariaDB needs some space to start.
         let needed = dataBytes + dataBytes / 8 + (256 << 20)
         if freeBytes >= needed { return .besideOld }
         guard freeBytes + oldBytes >= needed else {

@@ -8,23 +8,23 @@ import Synchronization
 
 /// Sends a copy of the running local database to another member, with `mariadb-backup`.
 ///
-/// A copy of a follower delays nobody. While a leader is copied, a receiver that stalls would hold up every commit; so a
-/// leader's copy goes to a file first, and the line reads that.
+/// Copying a follower delays no client. On a leader, a stalled receiver would block every commit, so the copy is
+/// spooled to a file and sent from there.
 package final class CopyDonor: Sendable {
     package struct Source: Sendable {
-        /// The program `mariadb-backup`.
+        /// The path of `mariadb-backup`.
         var program: String
-        /// Lets it log in.
+        /// The option file with the credentials for `mariadb-backup`.
         var optionFile: String
         var dataDirectory: String
-        /// For the copy's log, and a leader's copy on its way.
+        /// The directory for the log of `mariadb-backup` and for the spool file.
         var workDirectory: String
         var version: String
         /// Whether clients write to this database.
         var isPrimary: Bool
-        /// Whether the copy goes to a file first, so that it never waits for who receives it.
+        /// Whether the copy is spooled to a file, so that `mariadb-backup` never waits for the receiver.
         var isSpooled: Bool
-        /// Nil for a leader.
+        /// Finds the binlog position of a follower's copy; nil on a leader.
         var binlog: DonorBinlog?
 
         init(
@@ -48,13 +48,13 @@ package final class CopyDonor: Sendable {
 
     private let line: Descriptor
     private let state = Mutex(State())
-    /// Below everything that answers clients.
+    /// A copy runs at a lower CPU priority than anything that serves clients.
     private static let niceness: CInt = 10
 
-    /// - Parameter line: a connected socket to the receiver, which this closes in the end.
+    /// - Parameter socket: The connection to the receiver. The donor closes it when the copy ends.
     package init(over line: Descriptor) { self.line = line }
 
-    /// The receiver's request. Waits for it.
+    /// Blocks until the receiver's request has arrived.
     package func request() throws -> CopyRequest {
         guard case .request(let request) = try CopyReader(line).next() else {
             throw CopyError("a member asks for a copy in a way that this release cannot read")
@@ -62,15 +62,16 @@ package final class CopyDonor: Sendable {
         return request
     }
 
-    /// Why a copy is made a second time.
+    /// The error for DDL on a non-InnoDB table during the copy, which is then repeated.
     static let tablesChanged = CopyError(
         "a table outside InnoDB was made, altered or dropped during the copy; the copy is made again")
-    /// A longer list would not fit into a message.
+    /// The size limit for the list of tables without data files, so that it fits into one message.
     private static let listBytesMax = 1 << 20
 
-    /// Sends the copy, and returns when all of it is on its way. Waits for minutes or hours.
+    /// Sends the whole copy. Blocks for minutes or hours.
     ///
-    /// - Parameter acceptsChanges: Whether tables outside InnoDB may come and go meanwhile; if not, ``tablesChanged`` is thrown.
+    /// - Parameter acceptsChanges: Whether DDL on non-InnoDB tables is tolerated meanwhile; if not, ``tablesChanged``
+    ///   is thrown.
     func send(_ source: Source, as request: CopyRequest, acceptsChanges: Bool = false) throws {
         setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, Self.niceness)
         defer { line.close() }
@@ -115,7 +116,7 @@ package final class CopyDonor: Sendable {
         }
     }
 
-    /// Ends the copy, because the database has another part now.
+    /// Aborts the copy, for example because the database's role has changed.
     package func cancel(_ reason: String) {
         state.withLock { state in
             state.cancelled = state.cancelled ?? reason
@@ -148,7 +149,7 @@ package final class CopyDonor: Sendable {
         }
     }
 
-    /// - Returns: how many bytes that took.
+    /// Sends a message, and returns its size on the wire.
     @discardableResult
     private func say(_ message: CopyMessage) throws -> Int {
         let bytes = try CopyCodec.encode(message)
@@ -167,7 +168,7 @@ package final class CopyDonor: Sendable {
     }
 }
 
-/// Keeps a rate on average.
+/// Sleeps as needed to keep the average transfer rate under a limit.
 private struct Pace {
     let bytesPerSecondMax: Int?
     private let begin = ContinuousClock.now

@@ -1,11 +1,10 @@
 import ClusterCore
 import Foundation
 
-/// What donor and receiver of a copy say to each other, over one connection.
+/// The messages between the donor and the receiver of a physical copy.
 ///
-/// The receiver sends one ``request``. The donor answers with ``begin``, many ``data``, and ``end`` or ``failed``. A connection
-/// that ends earlier has failed. On the wire each is a byte for its kind, the payload's length as u32 in network order, and the
-/// payload: JSON, except for data.
+/// The receiver sends one ``request``. The donor answers with ``begin``, many ``data``, and ``end`` or ``failed``. If
+/// the connection ends earlier, the copy has failed. Each message is one frame of a ``FrameFormat``.
 package enum CopyMessage: Equatable, Sendable {
     case request(CopyRequest)
     case begin(CopyBeginning)
@@ -16,9 +15,9 @@ package enum CopyMessage: Equatable, Sendable {
 }
 
 package struct CopyRequest: Codable, Equatable, Sendable {
-    /// The copy must hold the log through here.
+    /// The last log entry that the copy must contain.
     var through: LSN
-    /// At most so many bytes a second on the line; nil: as quickly as it goes.
+    /// The bandwidth limit for the copy; nil for none.
     var bytesPerSecondMax: Int?
 
     package init(through: LSN, bytesPerSecondMax: Int? = nil) {
@@ -26,14 +25,14 @@ package struct CopyRequest: Codable, Equatable, Sendable {
         self.bytesPerSecondMax = bytesPerSecondMax
     }
 
-    /// As it goes over the line.
+    /// The request in its wire format.
     package func message() throws -> [UInt8] { try CopyCodec.encode(.request(self)) }
 }
 
 package struct CopyBeginning: Codable, Equatable, Sendable {
     /// How large the donor's data directory is.
     package var dataBytes: UInt64
-    /// Its MariaDB's version, as `@@version` has it.
+    /// The `@@version` of the donor's server.
     package var version: String
 
     init(dataBytes: UInt64, version: String) {
@@ -43,12 +42,12 @@ package struct CopyBeginning: Codable, Equatable, Sendable {
 }
 
 package struct CopyEnd: Codable, Equatable, Sendable {
-    /// Whether the donor took writes from clients. Its position is then in the copy's information file, else in its table of
-    /// replication positions.
+    /// Whether the donor was the primary. The copy's position is then in its binlog info file, otherwise in
+    /// `gtid_slave_pos`.
     var wasPrimary: Bool
     /// Tables that have no data file at the donor either; nil if that is not known.
     var withoutData: [String]?
-    /// What ``UpgradeMark`` says at the donor; `mariadb-backup` leaves that file out.
+    /// The release in the donor's `mysql_upgrade_info`, a file that `mariadb-backup` does not copy.
     var tables: String?
     /// The GTID position that a follower's copy holds at least (``DonorBinlog``). Earlier releases do not send it.
     var binlogPosition: String?

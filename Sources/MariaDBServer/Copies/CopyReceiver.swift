@@ -10,19 +10,19 @@ import Synchronization
 
 /// Unpacks a copy that another member sends, and makes a data directory of it.
 package struct CopyReceiver: Sendable {
-    /// Where the copy is made. Whatever is there is removed first.
+    /// The directory into which the copy is unpacked. Its old content is deleted first.
     var directory: String
     /// The programs `mariadb-backup` and `mbstream`.
     var backupProgram: String
     var unpackProgram: String
-    /// For the messages of both.
+    /// The log file of `mariadb-backup` and `mbstream`.
     var log: String
-    /// Whether a copy with a table that has lost its data is refused. A backup is better than nothing.
+    /// Whether to reject a copy in which a table lacks its data file. A restore accepts it, as better than nothing.
     package var needsAllData = true
 
-    /// In the directory of a copy that is whole: its ``Mark``.
+    /// The name of the file that marks a copy as complete, and records its position.
     private static let markName = "wolfscale-copy"
-    /// If gigabytes went to the disk at once, the log, which may be on the same disk, would wait for them.
+    /// How much is unpacked between syncs. Flushing gigabytes at once would stall the replicated log on the same disk.
     private static let unsyncedBytesMax: UInt64 = 8 << 20
 
     package init(directory: String, backupProgram: String, unpackProgram: String, log: String) {
@@ -32,7 +32,7 @@ package struct CopyReceiver: Sendable {
         self.log = log
     }
 
-    /// Waits until the donor begins, and says what it has. Nothing has changed here when this throws.
+    /// Waits for the donor's first message, with its size and version. Changes nothing on disk.
     package func begin(from source: any ByteSource) throws -> CopyBeginning {
         switch try CopyReader(source).next() {
         case .begin(let beginning)?: return beginning
@@ -41,11 +41,10 @@ package struct CopyReceiver: Sendable {
         }
     }
 
-    /// Takes in the copy that has begun. Waits for minutes or hours.
+    /// Receives, unpacks and prepares the copy. Blocks for minutes or hours.
     ///
-    /// - Parameters:
-    ///   - progress: is told how many bytes of data are unpacked.
-    ///   - received: is called once all of them are. What follows is local work.
+    /// - Parameter progress: Called with the number of bytes unpacked so far.
+    /// - Parameter received: Called when the transfer is complete, and only local work remains.
     package func receive(
         from source: any ByteSource, progress: (UInt64) -> Void, received: () -> Void = {}
     ) throws {
@@ -54,7 +53,7 @@ package struct CopyReceiver: Sendable {
         unlink(log)
         let end = try unpack(CopyReader(source), progress)
         received()
-        // The tool has written down the page size, and the plugin with the keys.
+        // `mariadb-backup` has recorded the page size and the encryption plugin in `backup-my.cnf`.
         let own = directory + "/backup-my.cnf"
         let defaults = FileManager.default.fileExists(atPath: own) ? "--defaults-file=" + own : "--no-defaults"
         try run([backupProgram, defaults, "--prepare", "--use-memory=128M", "--target-dir=" + directory])
@@ -127,21 +126,21 @@ package struct CopyReceiver: Sendable {
         }
     }
 
-    // MARK: The position
+    // MARK: The copy's GTID position
 
-    /// Where a leader stood when its copy ended. MariaDB 11.1 and later name the file differently.
+    /// The GTID position of a leader's copy, from its binlog info file. MariaDB 11.1 renamed that file.
     private func recordedPosition() throws -> GTIDPosition {
         for name in ["mariadb_backup_binlog_info", "xtrabackup_binlog_info"] {
             guard let data = FileManager.default.contents(atPath: "\(directory)/\(name)") else { continue }
-            // File, offset, GTIDs; in a position of several domains the GTIDs may be on several lines.
+            // The fields are binlog file, offset and GTIDs. GTIDs of several domains may span lines.
             let fields = String(decoding: data, as: UTF8.self).split(whereSeparator: { $0.isWhitespace })
             if let position = GTIDPosition(fields.dropFirst(2).joined()), !position.isEmpty { return position }
         }
         throw CopyError("the copy does not say at which transaction it ends")
     }
 
-    /// The last step: with the mark, and everything before it on the disk, the copy is whole. The server that starts on it takes the
-    /// position over.
+    /// Syncs the copy to disk, then marks it as complete. The server that starts on it adopts the position in the
+    /// marker.
     package static func mark(_ directory: String, as mark: Mark) throws {
         try DurableFile.syncFileSystem(of: directory)
         try DurableFile.write(mark.text, to: "\(directory)/\(markName)")
@@ -150,7 +149,7 @@ package struct CopyReceiver: Sendable {
     /// Whether the directory holds a copy on which no server has run yet.
     package static func isUnused(_ directory: String) -> Bool { mark(in: directory) != nil }
 
-    /// What a data directory that was copied says of its position.
+    /// The GTID position at which a copied data directory starts to replicate.
     package enum Mark: Equatable, Sendable {
         case position(GTIDPosition)
         /// The copy's `gtid_slave_pos`, or this position where it is later.
@@ -164,7 +163,7 @@ package struct CopyReceiver: Sendable {
         }
     }
 
-    /// Nil in a directory that is no new copy.
+    /// Reads the position marker; nil unless the directory holds a complete, unused copy.
     static func mark(in directory: String) -> Mark? {
         guard let data = FileManager.default.contents(atPath: "\(directory)/\(markName)") else { return nil }
         let text = String(decoding: data, as: UTF8.self)
@@ -172,7 +171,7 @@ package struct CopyReceiver: Sendable {
         return .inTable(atLeast: GTIDPosition(String(text.dropFirst(2))) ?? GTIDPosition())
     }
 
-    /// The server has taken the position over.
+    /// Removes the marker after the server has adopted its position.
     package static func removeMark(in directory: String) throws { try DurableFile.remove("\(directory)/\(markName)") }
 }
 

@@ -12,9 +12,8 @@ package struct DonorBinlog: Sendable {
     let server: SQLConfiguration
     let log: Log
 
-    /// Nil if the server cannot tell, as when that file has an event larger than `max_allowed_packet`. Blocks.
-    ///
-    /// - Parameter output: The file with the messages of `mariadb-backup`.
+    /// The GTID position of the binlog offset in `output`, the log file of `mariadb-backup`. Nil if the server cannot
+    /// tell, as when the binlog has an event larger than `max_allowed_packet`. Blocks.
     func position(reportedIn output: String) throws -> GTIDPosition? {
         let text = String(
             decoding: FileManager.default.contents(atPath: output)?.suffix(64 << 10) ?? Data(), as: UTF8.self)
@@ -22,12 +21,12 @@ package struct DonorBinlog: Sendable {
             return nil
         }
         var login = server
-        // The server reads the file from its beginning.
+        // BINLOG_GTID_POS scans the binlog file from its start, which can be slow.
         login.readTimeout = .seconds(300)
         let session = try SQLSession(login)
         defer { session.close() }
         let answer = try session.execute("SELECT BINLOG_GTID_POS(?, \(place.2))", [.string(String(place.1))]).scalar
-        // A follower also logs its own maintenance, such as ANALYZE TABLE.
+        // Keep only GTIDs that are in the replicated log: a follower also logs local statements, such as ANALYZE TABLE.
         return try answer.flatMap { GTIDPosition($0) }.map { GTIDPosition(try $0.gtids.filter(log.contains)) }
     }
 }

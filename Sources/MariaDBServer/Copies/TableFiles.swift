@@ -3,10 +3,10 @@ import CoreFoundation
 import Foundation
 import Glibc
 
-/// What the files of a data directory say of its tables. That takes a moment for thousands of them; the server would have to open each.
+/// Lists tables from the files of a data directory. That is much faster than asking the server, which opens each table.
 struct TableFiles {
-    /// Application tables outside InnoDB, and as which file and when their definitions were written. The server copies InnoDB as it is
-    /// at one moment. Another table that is made or dropped meanwhile may be in the copy in part.
+    /// The non-InnoDB application tables, with the inode and modification time of their `.frm` files. Only InnoDB is
+    /// copied consistently: another table that is created or dropped during a copy may be incomplete in it.
     private(set) var outsideInnoDB: [String: String] = [:]
     /// Tables that should have a data file, and have none.
     private(set) var withoutData: Set<String> = []
@@ -18,7 +18,8 @@ struct TableFiles {
         for schema in Self.names(in: directory) {
             var defined: Set<String> = []
             var filled: Set<String> = []
-            // The server writes `.` and `#` in names as digits. A partition follows `#`, and what begins with it is temporary.
+            // MariaDB escapes `.` and `#` in table names. In a file name, `#` starts a partition suffix, or marks a
+            // temporary table.
             for file in Self.names(in: directory + "/" + schema) where !file.hasPrefix("#") {
                 let table = "\(schema)/\(file.prefix { $0 != "." && $0 != "#" })"
                 let ending = file.split(separator: ".").last.map(String.init) ?? ""
@@ -35,7 +36,7 @@ struct TableFiles {
         }
     }
 
-    /// None for what is no folder, or gone by now.
+    /// The entries of a directory; empty if the path is a file, or has been deleted.
     private static func names(in folder: String) -> [String] {
         do { return try FileManager.default.contentsOfDirectory(atPath: folder) } catch { return [] }
     }
@@ -46,7 +47,7 @@ struct TableFiles {
         return "\(status.st_ino) \(status.st_mtim.tv_sec) \(status.st_mtim.tv_nsec)"
     }
 
-    /// The definition names the engine. Views, and tables of engines that keep their rows elsewhere, have no data file.
+    /// Whether the engine in a `.frm` file keeps its rows in a data file. Views and some engines do not.
     private static func needsData(_ definition: String) -> Bool {
         let (myISAM, innoDB, aria): (UInt8, UInt8, UInt8) = (9, 12, 42)
         guard let file = FileHandle(forReadingAtPath: definition) else { return false }

@@ -2,12 +2,12 @@ import Foundation
 import Platform
 import Probes
 
-/// The file in a data directory in which MariaDB notes the release whose `mariadb-upgrade` has seen to it last.
+/// The file in a data directory that records the release whose `mariadb-upgrade` ran last.
 package enum UpgradeMark {
-    /// MariaDB 11 has given it another name, and still reads the old one.
+    /// MariaDB 11 renamed the upgrade info file, and still reads the old name.
     private static let names = ["mysql_upgrade_info", "mariadb_upgrade_info"]
 
-    /// Nil when there is no such file, as in a copy that `mariadb-backup` made.
+    /// The recorded release; nil if the file is missing, as in a copy made by `mariadb-backup`.
     package static func read(in directory: String) -> ServerVersion? {
         names.compactMap { name in
             FileManager.default.contents(atPath: "\(directory)/\(name)").flatMap {

@@ -6,10 +6,10 @@ import Platform
 import Replication
 import Verification
 
-/// Finds what the leader has changed in its accounts without logging it, and has it logged.
+/// Detects account changes that the leader's server did not write to its binlog, and replicates them.
 ///
-/// Of `GRANT SELECT ON shop.* TO app, ap`, MariaDB carries out what it can and reports an error for the account that does not exist. It
-/// does not log such a statement. It never logs `CREATE SERVER`. Without this watch, the next leader would have other rights.
+/// If one account in `GRANT SELECT ON shop.* TO app, ap` does not exist, MariaDB applies the rest, reports an error and
+/// logs nothing. It never logs `CREATE SERVER`. The next leader would then have different privileges.
 @NodeLoop
 package final class AccountWatch: NodeComponent {
     package let environment: NodeEnvironment
@@ -17,13 +17,13 @@ package final class AccountWatch: NodeComponent {
     private var runner: SQLRunner?
     private var work: Task<Void, Never>?
     private var next = ContinuousClock.now
-    /// As the last look found them.
+    /// The grant tables' checksums and the accounts at the last poll.
     private var known: (checksums: [[String?]], definitions: ServerDefinitions)?
-    /// What has changed since, and was not compared with the other members yet.
+    /// The changed accounts that have not been compared with the other members yet.
     private var changed: Set<String> = []
     private var complaint = ""
 
-    /// A look costs some milliseconds, and more when there are thousands of accounts. Then it is rarer.
+    /// The fraction of time spent on polling. Polls become rarer when thousands of accounts make them slow.
     private static let share = 0.01
     private static let pause = Duration.seconds(1)
     private static let pauseMax = Duration.seconds(30)
@@ -35,7 +35,7 @@ package final class AccountWatch: NodeComponent {
         self.driver = driver
     }
 
-    /// Called twice a second, on followers too: what a new leader held when it was elected is no change.
+    /// Polls the accounts if that is due. Followers poll too, so that a new leader has a baseline.
     func run() {
         guard work == nil, .now >= next, !cluster.isPaused, driver.control != nil else { return }
         work = Task {
@@ -95,10 +95,11 @@ package final class AccountWatch: NodeComponent {
         if let before { changed.formUnion(before.definitions.differences(at: found.definitions).map(\.object)) }
     }
 
-    /// Leaves alone what differed before: then the leader may be the one that is wrong.
+    /// Replicates the recently changed accounts that differ on other members. Older differences stay, because the
+    /// leader may be the one that is wrong.
     private func compare() async throws {
         let others = cluster.membership.members.count(where: \.role.hasDatabase) - 1
-        // Those who join get a copy.
+        // Members that join later get the accounts with their copy.
         guard others > 0 else { return changed = [] }
         let checks = MemberChecks(environment, driver, name: "accounts")
         defer { checks.close() }
@@ -114,7 +115,7 @@ package final class AccountWatch: NodeComponent {
                 "the leader's server had changed \(names) without logging it; the other members have the same now")
             history.record("accounts", names)
         }
-        // Those who were away get it from the log, like those who were there.
+        // Offline members need no second comparison: they get the repair from the log.
         if found.isWhole { changed.subtract(asked) } else { changed.subtract(differing) }
     }
 }

@@ -2,16 +2,16 @@ import DataTransfer
 import MariaDBClient
 import Verification
 
-/// Has the leader log a definition again, so that all members get it, whatever they have.
+/// Repairs differing definitions by writing the leader's version to the binlog again.
 enum DefinitionRepair {
-    /// Whether ``log(_:_:)`` can make the members equal. For tables and whole databases it takes a copy.
+    /// Whether logging the definition again repairs the difference. Tables and missing databases need a rebuild.
     static func canMend(_ difference: ServerDefinitions.Difference) -> Bool {
         let object = difference.object
         if SystemTable.holds(object) || object.hasPrefix("view ") || object.hasPrefix("trigger ") { return true }
         return object.hasPrefix("database ") && difference.leader != nil && difference.member != nil
     }
 
-    /// - Parameter objects: As ``ServerDefinitions`` calls them.
+    /// - Parameter objects: Names as in ``ServerDefinitions``, such as `view shop.totals`.
     static func log(_ objects: [String], _ session: SQLSession) throws(SQLError) {
         let rows = objects.filter(SystemTable.holds)
         if !rows.isEmpty { try SystemTable.log(rows, session) }
@@ -45,7 +45,7 @@ enum DefinitionRepair {
         try create(text, like: found, session)
     }
 
-    /// The order of a table's triggers counts, and a trigger that is made again comes last. So all of them are made again.
+    /// Recreates all triggers of the trigger's table. Their order matters, and a recreated trigger moves to the end.
     private static func logTriggers(like name: TableRange.Name, _ session: SQLSession) throws(SQLError) {
         let schema = TableRange.literal(name.schema)
         let triggers = try session.query(
@@ -59,7 +59,7 @@ enum DefinitionRepair {
             return
         }
         try session.query("USE \(SQLSession.quoted(name.schema))")
-        // Clients would run them in another order meanwhile.
+        // Lock the table, so that no client fires the triggers while they are out of order.
         try session.query("LOCK TABLES \(SQLSession.quoted(table)) WRITE")
         do throws(SQLError) {
             for row in triggers where row[0] == table {
@@ -77,7 +77,7 @@ enum DefinitionRepair {
         try session.query("UNLOCK TABLES")
     }
 
-    /// - Parameter definition: The answer of `SHOW CREATE`, which names the character sets that belong to it.
+    /// Recreates a view or trigger with the character sets in `definition`, its `SHOW CREATE` row.
     private static func create(
         _ text: String, like definition: [String: String], _ session: SQLSession
     ) throws(SQLError) {

@@ -18,27 +18,26 @@ final class MemberChecks: NodeComponent {
     private let driver: DatabaseDriver
     private let runner: SQLRunner
 
-    /// Times must look the same on all hosts. Whoever holds a lock is not waited for.
+    /// Checksum sessions use UTC, so that times are equal on all hosts, and wait only briefly for locks.
     private static let initStatements =
         SystemTable.initStatements + [
             "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ",
             "SET SESSION innodb_lock_wait_timeout = 2, lock_wait_timeout = 2",
         ]
 
-    /// What the members have computed.
+    /// The checksums that each member computed in one run.
     struct Answers {
         var own: Set<TableCheck>
         var members: [String: Set<TableCheck>] = [:]
-        /// Members that were away or too far behind.
+        /// The members that were offline or too far behind.
         var absent: [String] = []
 
-        /// The items that differ, by member.
+        /// The names of the checksums that differ from the leader's, by member.
         var differing: [String: [String]] {
             members.mapValues { Set(own.symmetricDifference($0).map(\.item)).sorted() }
         }
     }
 
-    /// Nil without a database.
     init(_ environment: NodeEnvironment, _ driver: DatabaseDriver, name: String) {
         let server = driver.server
         self.environment = environment
@@ -54,7 +53,7 @@ final class MemberChecks: NodeComponent {
         _ body: @escaping @Sendable (SQLSession) throws(SQLError) -> Value
     ) async throws(SQLError) -> Value { try await runner.run(body) }
 
-    /// Runs statements that write, unless this server has become a replica: its account could write there too.
+    /// Runs writing statements, unless this server has become a replica. The agent's account would bypass `read_only`.
     func write<Value: Sendable>(
         _ body: @escaping @Sendable (SQLSession) throws(SQLError) -> Value
     ) async throws(SQLError) -> Value {
@@ -67,7 +66,7 @@ final class MemberChecks: NodeComponent {
         }
     }
 
-    /// Makes the table of results if it is missing.
+    /// Creates the checksum table if it is missing.
     func prepare() async throws(SQLError) {
         try await write { session throws(SQLError) in
             do throws(SQLError) { try session.query("SELECT 1 FROM \(ComparedTable.results) LIMIT 0") } catch {
@@ -82,19 +81,19 @@ final class MemberChecks: NodeComponent {
         }
     }
 
-    /// Removes what interrupted comparisons have left.
+    /// Deletes the checksums that interrupted comparisons have left behind.
     func clear() async throws(SQLError) {
         try await write { session throws(SQLError) in _ = try session.query("DELETE FROM \(ComparedTable.results)") }
     }
 
-    /// Stores a first result: a server may have nothing else to say in this run.
+    /// Stores a placeholder row, so that a run without checksums can be told from one whose rows were deleted.
     func begin(_ run: String) async throws(SQLError) {
         try await write { session throws(SQLError) in
             _ = try session.query("INSERT INTO \(ComparedTable.results) VALUES ('\(run)', '', 0, 0)")
         }
     }
 
-    /// Collects the results of a run, and deletes them afterwards.
+    /// Collects the checksums of a run from all members, then deletes them.
     func answers(_ run: String) async throws -> Answers {
         let own = try await read { session throws(SQLError) in try TableCheck.read(run: run, session) }
         guard !own.isEmpty else {
@@ -119,7 +118,7 @@ final class MemberChecks: NodeComponent {
         return answers
     }
 
-    /// Runs statements that store the results of a new run, and collects these.
+    /// Runs checksum statements under a new run ID, and collects every member's results.
     private func answers(_ statements: @Sendable (_ run: String) -> [String]) async throws -> Answers {
         let run = UUID().uuidString
         let all = statements(run)
@@ -141,14 +140,15 @@ final class MemberChecks: NodeComponent {
     struct DefinitionAnswers {
         var members: [String: [ServerDefinitions.Difference]] = [:]
         var absent: [String] = []
-        /// Whether these are all differences.
+        /// False if more definitions differ than fit into one response.
         var isWhole = true
     }
 
-    /// An answer must fit into a frame.
+    /// The number of definitions that fit into one response frame.
     private static let listedMax = 600
 
-    /// How the other members' definitions differ: first by buckets, then those of the buckets that differ.
+    /// Finds the definitions that differ on other members: compares hash buckets first, then the contents of those that
+    /// differ.
     func differences(in scope: DefinitionScope) async throws -> DefinitionAnswers {
         let sums = try await answers { run in [scope.checksums(run: run)] }
         var found = DefinitionAnswers(absent: sums.absent)

@@ -6,9 +6,9 @@ import Logging
 import MariaDBClient
 import Verification
 
-/// Compares what members hold besides rows.
+/// The comparison of schema and account definitions.
 extension ReplicaVerification {
-    /// Compares some definitions, and notes the differences.
+    /// Compares the definitions of these scopes, and records the differences in the status.
     func compareDefinitions(
         _ scopes: [DefinitionScope], share: Double, _ checks: MemberChecks
     ) async throws -> DifferingTables {
@@ -34,7 +34,7 @@ extension ReplicaVerification {
         return tables
     }
 
-    /// Those that all members have.
+    /// Compares the options of the sequences that exist on all members.
     func compareSequences(
         in range: TableRange, except differing: DifferingTables, share: Double, _ checks: MemberChecks
     ) async throws {
@@ -49,8 +49,8 @@ extension ReplicaVerification {
 
     private static let pauseBetweenLooks = Duration.milliseconds(500)
 
-    /// Somebody may define something between the moment when the leader reads a definition and the statement's place in the log. So only
-    /// differences count that are there in several looks, of what nobody has defined meanwhile.
+    /// Finds the differences that persist over several passes, in objects that no DDL statement has named meanwhile.
+    /// One pass is not enough: DDL can run between the leader's read and the checksum statement's position in the log.
     private func lastingDifferences(
         in scope: DefinitionScope, _ checks: MemberChecks
     ) async throws -> MemberChecks.DefinitionAnswers {
@@ -69,7 +69,7 @@ extension ReplicaVerification {
         return found
     }
 
-    /// - Parameter object: Such as `table shop.orders`.
+    /// Whether a recent DDL statement may have named the object, such as `table shop.orders`.
     private func isChanging(_ object: String) -> Bool {
         let name = object.drop { $0 != " " }
         let words = Self.words(String(name.contains(".") ? name.drop { $0 != "." } : name))
@@ -86,8 +86,7 @@ extension ReplicaVerification {
         status.definitions = known + [one.reported(at: id)]
     }
 
-    /// Has the leader log its own definitions again, which makes the others equal.
-    /// - Returns: the members that differ in something that only a copy of the database can mend.
+    /// Logs the leader's version of each differing definition again. Returns the members that still need a rebuild.
     func repairDefinitions() async throws -> Set<String> {
         let all = (status.definitions ?? []).map { one in
             (node: one.node, ServerDefinitions.Difference(name: one.name, leader: one.leader, member: one.member))

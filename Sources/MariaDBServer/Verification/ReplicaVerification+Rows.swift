@@ -37,7 +37,8 @@ extension ReplicaVerification {
         }
     }
 
-    /// Names what each member cannot read; nil if nothing. A follower finds its damage when it computes the checksums.
+    /// Describes the tables that members cannot read; nil if there are none. A follower detects its damage while it
+    /// computes checksums.
     func damageReport(only: String?) -> String? {
         let lines = cluster.membership.members.flatMap { member in
             let objects = cluster.report(of: member.number)?.damaged ?? []
@@ -48,10 +49,10 @@ extension ReplicaVerification {
             + ". A member gets a copy automatically if another one is intact; see `wolfscale status`"
     }
 
-    /// The tables of one range are looked up together.
+    /// The number of tables that one `information_schema` query covers.
     private static let tablesMax = 1_000
 
-    /// Compares what concerns no single table, and gives the ranges that are left.
+    /// Compares accounts, routines and databases, and returns the ranges of tables to compare next.
     private func plan(_ only: String?, share: Double, _ checks: MemberChecks) async throws -> [TableRange] {
         if let only {
             guard let name = TableRange.Name(only) else {
@@ -59,7 +60,7 @@ extension ReplicaVerification {
             }
             return [TableRange(only: name)]
         }
-        // What the leader did not log is on its way already.
+        // Replicate unlogged account changes first, so that they are not reported as differences.
         await accounts.settle()
         let own = [AgentAccount.name, driver.server.administration.user]
         _ = try await compareDefinitions([.accounts(except: own), .routines, .databases], share: share, checks)
@@ -67,10 +68,10 @@ extension ReplicaVerification {
         return TableRange.parts(of: names, size: Self.tablesMax)
     }
 
-    /// Checksums that every member computes. They are collected together, because each time takes a while until all have come so far.
+    /// Range checksums that are collected together, because each collection waits for all members to catch up.
     private struct Batch {
         let run = UUID().uuidString
-        /// The number of a range is the name of its checksum.
+        /// The checksummed ranges. Each checksum is stored under its range's index.
         var ranges: [(table: ComparedTable, range: ComparedTable.Range)] = []
     }
 
@@ -127,8 +128,10 @@ extension ReplicaVerification {
     private static let rowsMin = 250
     private static let tablesTogetherMax = 50
 
-    /// Most tables are small, and each commit waits for a majority. So the first rows of several tables are summed up in one transaction.
-    /// - Returns: for each of those tables the last key; nil if that was all of it.
+    /// Checksums the first rows of several tables in one transaction, because most tables are small and each commit
+    /// waits for the quorum.
+    ///
+    /// - Returns: The range covered in each table that there was time for.
     private func sumBeginnings(
         of tables: ArraySlice<ComparedTable>, _ batch: Batch, _ checks: MemberChecks
     ) async throws(SQLError) -> [[String]?] {
@@ -254,7 +257,8 @@ extension ReplicaVerification {
         definitionChanged.contains(error.errno) || error.errno == 1205 || error.errno == 1213
     }
 
-    /// The schema is gone, a column, the table, or its key; or the table is newer than the transaction.
+    /// The errors after concurrent DDL: unknown schema, column, table or key, or a table that is newer than the
+    /// transaction.
     private nonisolated static let definitionChanged: Set<UInt32> = [1049, 1054, 1146, 1176, 1412]
 
     private func skip(changed table: ComparedTable) {

@@ -12,7 +12,7 @@ import Replication
 import Statements
 import Verification
 
-/// Compares the members while clients write: their rows, and what else they hold. ``MemberChecks`` says how.
+/// Compares the rows and definitions of a cluster's members while clients write, using ``MemberChecks``.
 @NodeLoop
 package final class ReplicaVerification: RowComparison, NodeComponent {
     package let environment: NodeEnvironment
@@ -22,19 +22,20 @@ package final class ReplicaVerification: RowComparison, NodeComponent {
     package let accounts: AccountWatch
     private var work: Task<Void, Never>?
     private let begun = Date()
-    /// Tables whose rows the members may have filled in different ways, and when to compare them.
+    /// The tables that a non-deterministic ALTER TABLE may have filled differently on each member, and when to compare
+    /// them.
     private var suspects: [String: ContinuousClock.Instant] = [:]
-    /// The words of what clients have defined since a comparison looks at definitions.
+    /// The words in the DDL statements that were captured during the current comparison of definitions.
     var definedWords: Set<String> = []
     /// After a failure, the next one that nobody asks for waits.
     private var failedAt: Date?
 
-    /// How long one statement may hold up writes to its rows, as far as that can be foreseen.
+    /// The target duration of a checksum statement, which blocks writes to its rows.
     static let statementTarget = Duration.milliseconds(40)
-    /// Results are collected after so many statements.
+    /// The number of range checksums after which the members' results are collected.
     static let itemsMax = 200
     static let keysMax = 100
-    /// The share of the time in which a comparison that nobody asked for is at work.
+    /// The fraction of time for which a scheduled verification works. It sleeps for the rest.
     private static let backgroundShare = 0.03
     private static let pauseAfterFailure: TimeInterval = 3_600
     private static let pauseOfSuspects = Duration.seconds(60)
@@ -50,7 +51,7 @@ package final class ReplicaVerification: RowComparison, NodeComponent {
         accounts = AccountWatch(environment, driver)
     }
 
-    /// Called now and then: begins when a comparison is due.
+    /// Starts a scheduled verification, or that of a suspect table, when it is due. Called periodically.
     package func run() {
         accounts.run()
         if work == nil, driver.isPrimary, status.table != nil {
@@ -72,7 +73,7 @@ package final class ReplicaVerification: RowComparison, NodeComponent {
         begin(table: nil, share: Self.backgroundShare, repairs: .nothing)
     }
 
-    /// Called for each definition that this leader captures.
+    /// Called for each DDL statement that this leader captures.
     package func defined(_ definition: LoggedDefinition) {
         if work != nil, definedWords.count < Self.wordsMax { definedWords.formUnion(Self.words(definition.text)) }
         let dialect = SQLDialect(sqlMode: definition.sqlMode)
@@ -113,9 +114,9 @@ package final class ReplicaVerification: RowComparison, NodeComponent {
     /// What happens to members that differ from the leader.
     private enum Repairs {
         case nothing
-        /// They get copies if they are few: where most differ from the leader, the leader may be wrong.
+        /// Rebuild the differing members if they are a minority. Otherwise the leader may be the one that is wrong.
         case minority
-        /// All get copies of the leader's database.
+        /// Rebuild all differing members from the leader's database.
         case fromLeader
     }
 
@@ -165,7 +166,7 @@ package final class ReplicaVerification: RowComparison, NodeComponent {
         history.record("verification", text)
     }
 
-    /// - Parameter others: Members that differ in something else than rows.
+    /// Requests rebuilds of the members whose rows differ, and of `others`, whose definitions need one.
     private func repair(_ repairs: Repairs, _ others: Set<String>) {
         let members = cluster.membership.members.filter(\.role.hasDatabase)
         var differing = others.union(status.differences.map(\.node))
@@ -179,7 +180,7 @@ package final class ReplicaVerification: RowComparison, NodeComponent {
                 return
             }
         case .fromLeader:
-            // The agents copy only servers that they run themselves.
+            // Only managed servers can be rebuilt automatically.
             let managed = Set(members.filter { cluster.report(of: $0.number)?.software?.mode == "managed" }.map(\.id))
             guard environment.configuration.database.rebuild == .automatic,
                 managed.contains(environment.identity.nodeID)
@@ -187,10 +188,10 @@ package final class ReplicaVerification: RowComparison, NodeComponent {
                 return
             }
             differing.formIntersection(managed)
-            // The others differ from it in the same way.
+            // The leader must be the donor, because the other followers may have the same difference.
             request.from = environment.identity.nodeID
             reason = "an ALTER TABLE gave it other rows than the leader"
-            // The same copies mend the other tables.
+            // The rebuilds also repair the other suspect tables, so postpone their comparison.
             suspects = suspects.mapValues { _ in .now + Self.pauseOfSuspects }
         }
         for id in differing.sorted() {
@@ -203,7 +204,7 @@ package final class ReplicaVerification: RowComparison, NodeComponent {
         }
     }
 
-    /// This member's results, once its database has come so far.
+    /// Returns this member's checksums of a run, once its database has applied the log through `lsn`.
     package func checks(_ run: String, through lsn: LSN) async -> PeerAnswer {
         guard let control = driver.control else { return .tryLater(reason: "the database does not run") }
         do {
