@@ -2,10 +2,11 @@ import APIModel
 import ClusterCore
 import Config
 import Cryptography
+import DataTransfer
 import Foundation
+import Jobs
 import Logging
 import MariaDBClient
-import MariaDBServer
 import Platform
 import Reconciler
 import ReplicatedLog
@@ -18,62 +19,50 @@ import WANLink
 package final class Import: NodeComponent {
     package let environment: NodeEnvironment
     private let database: any JobDatabase
-    private var state: ImportTable.State?
+    private var state: ImportStateTable.State?
     /// The term in which `state` was read.
-    private var knownSince: Term?
-    private var job: ImportJob?
-    private var work: Task<Void, Never>?
-    private var failure: String?
-    private var failures = 0
-    private var notBefore = ContinuousClock.now
+    private var loadedInTerm: Term?
+    private let job: Job
+    private var worker: ImportWorker?
+    /// Whether the last attempt failed. Unlike the job's failure, this is not cleared by a request to finish.
+    private var hasFailed = false
     private var isAborting = false
 
-    private static let pauseMax = Duration.seconds(30)
+    private static let backoff = Backoff(from: .seconds(2), upTo: .seconds(30))
 
     package init(_ environment: NodeEnvironment, _ database: any JobDatabase) {
         self.environment = environment
         self.database = database
+        job = environment.jobs.makeJob("import", backoff: Self.backoff)
     }
 
-    /// Called now and then.
+    /// Resumes an unfinished import on the leader, and stops it on any other node. Called periodically.
     package func run() {
         guard database.isPrimary else {
-            job?.cancel()
-            knownSince = nil
+            // Cancel only the worker, because the job must still drop the import account.
+            worker?.cancel()
+            loadedInTerm = nil
             return
         }
-        guard work == nil, !isAborting, ContinuousClock.now >= notBefore else { return }
         let term = cluster.term
-        if knownSince == term, state.map({ $0.record.phase == .finished }) ?? true { return }
-        work = Task {
-            do {
-                state = try await load()
-                knownSince = term
-                if let state, state.record.phase != .finished { try await work(on: state) }
-                (failure, failures) = (nil, 0)
-            } catch is CancellationError {
-                // The next leader goes on, or somebody aborted it.
-            } catch {
-                if failure != "\(error)" {
-                    environment.logger.warning("the import has stopped, and is tried again: \(error)")
-                }
-                failure = "\(error)"
-                failures += 1
-                notBefore = .now + min(Self.pauseMax, .seconds(1 << min(failures, 5)))
-            }
-            (work, job) = (nil, nil)
+        if isAborting || loadedInTerm == term && state.map({ $0.record.phase == .finished }) ?? true { return }
+        job.startIfDue { [self] in
+            state = try await load()
+            loadedInTerm = term
+            if let state, state.record.phase != .finished { try await work(on: state) }
+            hasFailed = false
+        } onFailure: { [self, previous = job.failure] error in
+            hasFailed = true
+            if job.failure != previous { logger.warning("the import has stopped, and is tried again: \(error)") }
         }
     }
 
-    package func stop() {
-        work?.cancel()
-        job?.cancel()
-    }
+    package func stop() { job.cancel() }
 
     /// The error of the last attempt; nil once the current attempt makes progress.
     private var currentFailure: String? {
-        guard let progress = job?.progress.now, progress.sourcePosition != GTIDPosition() else { return failure }
-        return progress.transactions > 0 || progress.behindSince == nil ? nil : failure
+        guard let progress = worker?.progress.now, progress.sourcePosition != GTIDPosition() else { return job.failure }
+        return progress.transactions > 0 || progress.behindSince == nil ? nil : job.failure
     }
 
     package var warning: String? {
@@ -90,35 +79,39 @@ package final class Import: NodeComponent {
         return runner
     }
 
-    private func load() async throws(SQLError) -> ImportTable.State? {
-        try await runner().run { session throws(SQLError) in try ImportTable.load(session) }
+    private func load() async throws(SQLError) -> ImportStateTable.State? {
+        try await runner().run { session throws(SQLError) in try ImportStateTable.load(session) }
     }
 
-    private func work(on state: ImportTable.State) async throws {
+    private func work(on state: ImportStateTable.State) async throws {
         let administration = database.login
         let account = ImportAccount(administration)
         try await runner().run { session throws(SQLError) in try account.create(session) }
-        let password = try SealedText.open(state.record.source.sealedPassword, key: environment.identity.clusterSecret)
-        let job = ImportJob(
-            ImportJob.Settings(
+        let password = try SealedText.open(state.record.source.sealedPassword, key: identity.clusterSecret)
+        let worker = ImportWorker(
+            ImportWorker.Settings(
                 cluster: account.login, administration: administration,
-                source: state.record.source.login(password: password), sourcePassword: password,
-                directory: environment.configuration.node.dataDirectory + "/import", isCareful: failures > 0))
-        self.job = job
-        environment.logger.notice(
+                source: state.record.source.login(password: password),
+                directory: configuration.node.dataDirectory + "/import", commitsSingly: hasFailed))
+        self.worker = worker
+        defer { self.worker = nil }
+        logger.notice(
             "importing", metadata: ["from": "\(state.record.source.host):\(state.record.source.port)"])
-        let result: Result<Void, any Error>
-        do { result = .success(try await BlockingThread.run("import") { try job.run() }) } catch {
-            result = .failure(error)
+        let result: Result<Void, any Error> = await withTaskCancellationHandler {
+            do { return .success(try await BlockingThread.run("import", worker.run)) } catch { return .failure(error) }
+        } onCancel: {
+            worker.cancel()
         }
         // The import account exists only on this server. The next leader creates its own.
         do { try await runner().run { session throws(SQLError) in try account.drop(session) } } catch {
-            environment.logger.info("an account is left behind: \(account.login.user)", metadata: ["error": "\(error)"])
+            logger.info("an account is left behind: \(account.login.user)", metadata: ["error": "\(error)"])
         }
         self.state = try await load() ?? self.state
+        // An abort or a change of leader does not count as a failure.
+        if case .failure(is CancellationError) = result { job.cancel() }
         try result.get()
         if self.state?.record.phase == .finished {
-            environment.logger.notice("the import is finished")
+            logger.notice("the import is finished")
             history.record(
                 "import", "the data of \(state.record.source.host):\(state.record.source.port) is in the cluster")
         }
@@ -131,7 +124,7 @@ package final class Import: NodeComponent {
             throw .unavailable(reason: "the leader's database takes no writes now", retryAfterSeconds: 2)
         }
         do {
-            if knownSince != cluster.term, work == nil { state = try await load() }
+            if loadedInTerm != cluster.term, !job.isRunning { state = try await load() }
             switch request.action {
             case .status: break
             case .start: try await start(request)
@@ -157,7 +150,7 @@ package final class Import: NodeComponent {
         status.failure = currentFailure ?? record.failure
         status.isFinishing = record.wantsFinish && record.phase != .finished
         status.notes = state?.notes ?? []
-        guard let progress = job?.progress.now else { return status }
+        guard let progress = worker?.progress.now else { return status }
         status.phase = progress.sourcePosition.isEmpty ? phase : .following
         status.step = progress.step
         status.copiedMB = progress.copiedBytes >> 20
@@ -165,7 +158,7 @@ package final class Import: NodeComponent {
         status.transactions = progress.transactions
         status.position = "\(progress.position)"
         status.sourcePosition = "\(progress.sourcePosition)"
-        status.behindSeconds = progress.behindSince.map { (ContinuousClock.now - $0) / .seconds(1) }
+        status.behindSeconds = progress.lag.map { $0 / .seconds(1) }
         status.notes = progress.notes
         return status
     }
@@ -173,7 +166,7 @@ package final class Import: NodeComponent {
     private func start(_ request: ImportRequest) async throws {
         if let record = state?.record, record.phase != .finished {
             throw AdministrationError.refused(
-                reason: "an import from \(record.source.host) is under way; `wolfscale import abort` ends it")
+                reason: "an import from \(record.source.host) is in progress; `wolfscale import abort` ends it")
         }
         guard let text = request.from, let address = PeerAddress(text), let user = request.user else {
             throw AdministrationError.invalid(reason: "an import needs the source's host:port and a user")
@@ -182,10 +175,10 @@ package final class Import: NodeComponent {
         let source = ImportSource(
             host: address.host, port: address.port, user: user, usesTLS: request.usesTLS == true,
             scope: ImportScope(databases: request.databases.map { Set($0) }),
-            sealedPassword: SealedText.seal(password, key: environment.identity.clusterSecret))
+            sealedPassword: SealedText.seal(password, key: identity.clusterSecret))
         let administration = database.login
         let new = try await BlockingThread.run("import-check") {
-            try ImportPrograms.check()
+            try ImportSubprocesses.check()
             let login = source.login(password: password)
             let there = try SQLSession(login)
             let here = try SQLSession(administration)
@@ -195,12 +188,12 @@ package final class Import: NodeComponent {
             }
             try ImportSource.check(there, login, source.scope)
             try ImportSource.checkCluster(here, against: there, source.scope)
-            let state = ImportTable.State(record: ImportRecord(source: source))
-            try ImportTable.save(state, here)
+            let state = ImportStateTable.State(record: ImportRecord(source: source))
+            try ImportStateTable.save(state, here)
             return state
         }
-        (state, failure, failures, notBefore) = (new, nil, 0, .now)
-        knownSince = nil
+        (state, loadedInTerm, hasFailed) = (new, nil, false)
+        job.reset()
         run()
     }
 
@@ -214,18 +207,18 @@ package final class Import: NodeComponent {
         }
         (state.record.wantsFinish, state.record.skipsComparison, state.record.failure) = (true, skippingComparison, nil)
         let record = state.record
-        try await runner().run { session throws(SQLError) in try ImportTable.note(record, session) }
+        try await runner().run { session throws(SQLError) in try ImportStateTable.update(record, session) }
         self.state = state
-        (failure, notBefore) = (nil, .now)
-        job?.finish(skippingComparison: skippingComparison)
+        job.reset()
+        worker?.finish(skippingComparison: skippingComparison)
     }
 
     /// Aborts the import, and returns the steps that the administrator must still take.
     private func abort(keepingData: Bool) async throws -> [String] {
         isAborting = true
         defer { isAborting = false }
-        job?.cancel()
-        await work?.value
+        worker?.cancel()
+        await job.waitUntilFinished()
         guard let state = try await load() else {
             throw AdministrationError.refused(reason: "there is no import")
         }
@@ -234,7 +227,7 @@ package final class Import: NodeComponent {
             throw AdministrationError.refused(reason: "the import from \(source.host) is finished; its data stays")
         }
         let administration = database.login
-        let key = environment.identity.clusterSecret
+        let key = identity.clusterSecret
         let notes = try await BlockingThread.run("import-abort") {
             var notes: [String] = []
             do {
@@ -258,10 +251,11 @@ package final class Import: NodeComponent {
             if !keepingData {
                 for name in state.databases { try session.query("DROP DATABASE IF EXISTS \(SQLSession.quoted(name))") }
             }
-            try ImportTable.delete(session)
+            try ImportStateTable.delete(session)
             return notes
         }
-        (self.state, failure) = (nil, nil)
+        self.state = nil
+        job.reset()
         return notes
     }
 }
@@ -284,7 +278,7 @@ private struct ImportAccount: Sendable {
     }
 
     func create(_ session: SQLSession) throws(SQLError) {
-        try unlogged(session) { session throws(SQLError) in
+        try unlogged(session) { () throws(SQLError) in
             try session.query("CREATE OR REPLACE USER \(name) IDENTIFIED BY '\(login.password ?? "")'")
             try session.query("GRANT ALL PRIVILEGES ON *.* TO \(name)")
             try session.query("REVOKE SUPER, READ_ONLY ADMIN ON *.* FROM \(name)")
@@ -292,17 +286,11 @@ private struct ImportAccount: Sendable {
     }
 
     func drop(_ session: SQLSession) throws(SQLError) {
-        try unlogged(session) { session throws(SQLError) in try session.query("DROP USER IF EXISTS \(name)") }
+        try unlogged(session) { () throws(SQLError) in try session.query("DROP USER IF EXISTS \(name)") }
     }
 
-    private func unlogged(
-        _ session: SQLSession, _ body: (SQLSession) throws(SQLError) -> Void
-    ) throws(SQLError) {
-        try session.query("SET SESSION sql_log_bin = 0")
-        let result: Result<Void, SQLError>
-        do throws(SQLError) { result = .success(try body(session)) } catch { result = .failure(error) }
-        try session.query("SET SESSION sql_log_bin = 1")
-        try result.get()
+    private func unlogged(_ session: SQLSession, _ body: () throws(SQLError) -> Void) throws(SQLError) {
+        try session.between("SET SESSION sql_log_bin = 0", and: "SET SESSION sql_log_bin = 1", body)
     }
 }
 

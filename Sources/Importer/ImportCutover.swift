@@ -1,5 +1,6 @@
 import ClusterCore
 import DataTransfer
+import Dispatch
 import MariaDBClient
 
 /// The last steps of an import: compare the rows, make the source read-only, and apply its last transaction.
@@ -11,7 +12,7 @@ struct ImportCutover {
         case comparing(ImportComparison)
         case compared
         /// The source takes no more writes, unless an account has special privileges.
-        case closed(since: ContinuousClock.Instant, writtenAt: ContinuousClock.Instant)
+        case fenced(since: ContinuousClock.Instant, writtenAt: ContinuousClock.Instant)
     }
 
     private var stage = Stage.waiting
@@ -21,20 +22,20 @@ struct ImportCutover {
         set { record.skipsComparison = newValue }
     }
     private var hasBegun = false
-    private let settings: ImportJob.Settings
+    private let settings: ImportWorker.Settings
     private let source: SQLSession
     private let progress: ImportProgress
     /// The source position that the cluster must reach, for the comparison or for the cutover.
     private(set) var target: GTIDPosition?
 
     /// The longest time for which the source stays read-only while the cluster catches up.
-    private static let closedMax = Duration.seconds(20)
+    private static let fencedMax = Duration.seconds(20)
     private static let behindMax = Duration.seconds(2)
     /// How long the read-only source must go without a write before the import finishes.
     private static let quietMin = Duration.milliseconds(500)
     private static let stillWrittenMax = Duration.seconds(3)
 
-    init(_ record: ImportRecord, settings: ImportJob.Settings, source: SQLSession, progress: ImportProgress) {
+    init(_ record: ImportRecord, settings: ImportWorker.Settings, source: SQLSession, progress: ImportProgress) {
         self.record = record
         self.settings = settings
         self.source = source
@@ -42,7 +43,7 @@ struct ImportCutover {
     }
 
     var comparison: ImportComparison? { if case .comparing(let comparison) = stage { comparison } else { nil } }
-    var isUrgent: Bool { if case .closed = stage { true } else { false } }
+    var isUrgent: Bool { if case .fenced = stage { true } else { false } }
     func isReached(_ position: GTIDPosition) -> Bool { target.map { position.covers($0) } ?? false }
 
     /// Takes the next step of the cutover if it can, and returns whether the import is finished.
@@ -60,7 +61,11 @@ struct ImportCutover {
             }
             guard !isFarBehind else { return false }
             let snapshot = try ImportSource.snapshot(settings.source)
-            target = try Self.position(of: snapshot)
+            target = try RowSnapshot.position(of: snapshot)
+            guard target != nil else {
+                throw ImportError(
+                    "the source reports no snapshot position. Use `wolfscale import finish --skip-comparison`")
+            }
             stage = .aligning(snapshot)
         case .aligning(let snapshot):
             guard isReached(position) else { return false }
@@ -73,12 +78,11 @@ struct ImportCutover {
             let comparison = ImportComparison(
                 source: snapshot, cluster: try ImportSource.snapshot(settings.cluster), scope: record.source.scope,
                 progress: progress)
-            comparison.start()
             target = nil
             stage = .comparing(comparison)
         case .comparing(let comparison):
-            guard let result = comparison.result else { return false }
-            let differences = try result.get()
+            guard comparison.differences.isFinished() else { return false }
+            let differences = try comparison.differences.join()
             guard differences.isEmpty else {
                 throw ImportError(
                     "the rows differ in \(differences.joined(separator: ", ")). Has somebody written to "
@@ -91,7 +95,7 @@ struct ImportCutover {
             progress.update { $0.step = "closing the source" }
             record.hasClosedSource = true
             record.hasStoppedEvents = try ImportSource.runsEvents(source)
-            try ImportTable.note(record, session)
+            try ImportStateTable.update(record, session)
             do { try ImportSource.setReadOnly(true, settings.source) } catch {
                 throw ImportError("the source could not be closed: \(error)")
             }
@@ -102,33 +106,29 @@ struct ImportCutover {
                 }
             }
             target = try ImportSource.position(source)
-            stage = .closed(since: .now, writtenAt: .now)
-        case .closed(let since, let writtenAt):
+            stage = .fenced(since: .now, writtenAt: .now)
+        case .fenced(let since, let writtenAt):
             let last = try ImportSource.position(source)
             guard last == target else {
                 guard .now - since < Self.stillWrittenMax else { throw try stillWritten() }
-                (target, stage) = (last, .closed(since: since, writtenAt: .now))
+                (target, stage) = (last, .fenced(since: since, writtenAt: .now))
                 return false
             }
             guard isReached(position) else {
-                if .now - since < Self.closedMax { return false }
+                if .now - since < Self.fencedMax { return false }
                 throw ImportError(
                     "the last writes did not reach the cluster within 20 s, so the source is open again. Run "
                         + "`wolfscale import finish` again when fewer clients write")
             }
             guard .now - writtenAt > Self.quietMin else { return false }
-            let administrator = try SQLSession(settings.administration)
-            defer { administrator.close() }
-            try ImportTable.requireLeader(administrator)
-            try ImportObjects(
-                source: source, cluster: administrator, scope: record.source.scope, progress: progress
-            ).copyEvents()
+            try SchemaObjectImporter(source: source, settings.administration, record.source.scope, progress)
+                .copyEvents()
             let writers = try ImportSource.writersDespiteReadOnly(source)
             if !writers.isEmpty {
                 progress.note("move these clients now, or their writes to the source are lost: \(writers)")
             }
             record.phase = .finished
-            try ImportTable.note(record, session)
+            try ImportStateTable.update(record, session)
             progress.update { ($0.step, $0.behindSince, $0.position) = ("finished", nil, position) }
             return true
         }
@@ -142,7 +142,7 @@ struct ImportCutover {
                 + "Stop these clients, then run `wolfscale import finish` again. Until then, the source stays open")
     }
 
-    private var isFarBehind: Bool { progress.now.behindSince.map { .now - $0 > Self.behindMax } ?? false }
+    private var isFarBehind: Bool { progress.now.lag.map { $0 > Self.behindMax } ?? false }
 
     /// Withdraws the request to finish after a failure, so that a retry does not make the source read-only
     /// unexpectedly.
@@ -151,7 +151,7 @@ struct ImportCutover {
         let session = try SQLSession(settings.cluster)
         defer { session.close() }
         (record.wantsFinish, record.failure) = (false, reason)
-        try ImportTable.note(record, session)
+        try ImportStateTable.update(record, session)
         do { try reopen(session) } catch {
             throw ImportError("\(reason). The source is still read-only: \(error)")
         }
@@ -162,16 +162,34 @@ struct ImportCutover {
         guard record.hasClosedSource, !record.wantsFinish else { return }
         try ImportSource.reopen(record, settings.source)
         record.hasClosedSource = false
-        try ImportTable.note(record, session)
+        try ImportStateTable.update(record, session)
     }
 
+}
 
-    private static func position(of snapshot: SQLSession) throws -> GTIDPosition {
-        guard let position = try RowSnapshot.position(of: snapshot) else {
-            throw ImportError(
-                "the source does not say to which transaction its rows belong. Use `wolfscale import finish --skip-comparison`"
-            )
+/// Compares the source's tables with the cluster's in the background, in two snapshots of the same source transaction.
+struct ImportComparison: Sendable {
+    /// The comparing thread, whose result describes each table that differs.
+    let differences: WorkerThread<[String]>
+    private let sessions: [SQLSession]
+
+    init(source: SQLSession, cluster: SQLSession, scope: ImportScope, progress: ImportProgress) {
+        sessions = [source, cluster]
+        differences = WorkerThread("import-comparison") {
+            defer { for session in [source, cluster] { session.close() } }
+            let tables = try ComparedTable.find(needsKey: false, source).tables.filter { scope.includes($0.schema) }
+            return try tables.compactMap { table in
+                progress.update { ($0.step, $0.hasCompared) = ("comparing \(table.description)", true) }
+                let remote = WorkerThread("import-checksum") { try source.query(table.wholeChecksum).rows.first }
+                // Join the source's query even if the cluster's fails, because its session is closed afterwards.
+                let local = Result { try cluster.query(table.wholeChecksum).rows.first }
+                let (theirs, mine) = (try remote.join(), try local.get())
+                guard mine != theirs else { return nil }
+                return
+                    "\(table.description) (\(theirs?[0] ?? "0") rows at the source, \(mine?[0] ?? "0") in the cluster)"
+            }
         }
-        return position
     }
+
+    func stop() { for session in sessions { session.interrupt() } }
 }

@@ -45,12 +45,7 @@ package struct ServerDefinitions: Sendable, Equatable {
     }
 
     package static func object(of name: String) -> String {
-        var end = name.startIndex
-        while let colon = name[end...].firstIndex(of: ":") {
-            end = name.index(after: colon)
-            if end < name.endIndex, name[end] == " " { return String(name[..<colon]) }
-        }
-        return name
+        name.firstRange(of: ": ").map { String(name[..<$0.lowerBound]) } ?? name
     }
 
     /// Reads the definitions of these scopes. This is no snapshot: concurrent DDL may or may not be seen.

@@ -24,11 +24,7 @@ package struct SystemTable: Sendable {
         SystemTable(name: "global_priv", owner: accountOwner, key: ["Host", "User"], others: ["Priv"]),
         SystemTable(
             name: "db", owner: accountOwner, key: ["Host", "Db", "User"],
-            others: [
-                "Select", "Insert", "Update", "Delete", "Create", "Drop", "Grant", "References", "Index", "Alter",
-                "Create_tmp_table", "Lock_tables", "Create_view", "Show_view", "Create_routine", "Alter_routine",
-                "Execute", "Event", "Trigger", "Delete_history",
-            ].map { "\($0)_priv" }),
+            others: DefinitionQueries.databaseRights.map { "\($0.key)_priv" }),
         SystemTable(
             name: "tables_priv", owner: accountOwner, key: ["Host", "Db", "User", "Table_name"],
             others: ["Grantor", "Timestamp", "Table_priv", "Column_priv"]),
@@ -99,16 +95,11 @@ package struct SystemTable: Sendable {
 
     /// Logs an object's rows under a table lock, so that they cannot change after they were read.
     private func log(_ object: String, _ session: SQLSession) throws(SQLError) {
-        try session.query("LOCK TABLES mysql.\(name) WRITE")
-        do throws(SQLError) {
+        try session.between("LOCK TABLES mysql.\(name) WRITE", and: "UNLOCK TABLES") { () throws(SQLError) in
             let rows = try session.execute(select, [.string(object)]).rows
             try session.query(deletion(of: object, except: rows.compactMap { $0[0] }))
             if !rows.isEmpty { try session.query(insertion(rows.compactMap { $0[1] })) }
-        } catch {
-            if !session.isLost { try session.query("UNLOCK TABLES") }
-            throw error
         }
-        try session.query("UNLOCK TABLES")
     }
 
     private var rowKey: String { "CONCAT_WS(',', \(key.map { "HEX(\($0))" }.joined(separator: ", ")))" }

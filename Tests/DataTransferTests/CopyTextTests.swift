@@ -7,7 +7,9 @@ import Testing
     private let head = "INSERT INTO `a(`.`it's` (`x\\`,`y``),(`) VALUES  "
 
     private func halves(_ rows: String) -> [String]? {
-        RowText.halves(of: Array((head + rows).utf8)).map { [$0.0, $0.1].map { String(decoding: $0, as: UTF8.self) } }
+        InsertBuilder.halves(of: Array((head + rows).utf8)).map {
+            [$0.0, $0.1].map { String(decoding: $0, as: UTF8.self) }
+        }
     }
 
     @Test func aBatchIsSplitBetweenRowsOnly() {

@@ -2,7 +2,6 @@ import Testing
 
 @testable import DataTransfer
 @testable import Galera
-@testable import MariaDBServer
 @testable import Verification
 
 @Suite struct SiteDefinitionComparisonTests {
@@ -26,7 +25,7 @@ import Testing
         let sums = [(1, 400), (1, 10), (2, 300), (3, 1), (4, 900)].map {
             TableCheck(item: "\($0.0)", rows: "\($0.1)", checksum: "0")
         }
-        #expect(SiteDefinitionComparison.batches(of: Set(sums)) == [[1, 2], [3], [4]])
-        #expect(SiteDefinitionComparison.batches(of: []) == [])
+        #expect(DefinitionScope.batches(of: sums, limit: 700) == [[1, 2], [3], [4]])
+        #expect(DefinitionScope.batches(of: [], limit: 700) == [])
     }
 }

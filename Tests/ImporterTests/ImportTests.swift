@@ -176,7 +176,8 @@ import Testing
 
 @Suite struct ImportScopeTests {
     @Test(arguments: [
-        ("create table t (id int)", "shop", ImportScope.Verdict.run), ("create table t (id int)", "mysql", .skip),
+        ("create table t (id int)", "shop", ImportScope.StatementAction.run),
+        ("create table t (id int)", "mysql", .skip),
         ("create table shop.t (id int)", "", .run), ("create table t (id int)", "other", .skip),
         ("insert into shop.t values (1)", "other", .run), ("FLUSH TABLES", "shop", .skip),
         ("CREATE DEFINER=`root`@`localhost` EVENT e ON SCHEDULE EVERY 1 DAY DO SELECT 1", "shop", .skip),
@@ -194,19 +195,20 @@ import Testing
         ("CREATE DEFINER=table@host TRIGGER x AFTER INSERT ON crm.t FOR EACH ROW SET @a=1", "shop", .skip),
         ("SAVEPOINT a", "shop", .run), ("drop server s", "shop", .skip),
     ])
-    func someDatabases(statement: String, database: String, verdict: ImportScope.Verdict) {
-        #expect(ImportScope(databases: ["shop"]).judge(Array(statement.utf8), in: database) == verdict)
+    func someDatabases(statement: String, database: String, verdict: ImportScope.StatementAction) {
+        #expect(ImportScope(databases: ["shop"]).classify(Array(statement.utf8), in: database) == verdict)
     }
 
     @Test(arguments: [
-        ("create table t (id int)", "other", ImportScope.Verdict.run), ("create table t (id int)", "mysql", .skip),
+        ("create table t (id int)", "other", ImportScope.StatementAction.run),
+        ("create table t (id int)", "mysql", .skip),
         ("GRANT ALL ON *.* TO x@'%'", "mysql", .account), ("set password for x@'%' = 'y'", "", .account),
         ("ALTER USER 'root'@'localhost' IDENTIFIED BY 'y'", "", .skip), ("drop view v", "shop", .run),
         ("DROP USER webroot@localhost", "", .account), ("ALTER TABLE shop.t ADD b INT", "mysql", .run),
         ("ALTER TABLE proc ADD b INT", "mysql", .skip), ("insert into `a``b`.t values (1)", "mysql", .run),
     ])
-    func everything(statement: String, database: String, verdict: ImportScope.Verdict) {
-        #expect(ImportScope(databases: nil).judge(Array(statement.utf8), in: database) == verdict)
+    func everything(statement: String, database: String, verdict: ImportScope.StatementAction) {
+        #expect(ImportScope(databases: nil).classify(Array(statement.utf8), in: database) == verdict)
     }
 
     @Test(arguments: [
@@ -222,10 +224,11 @@ import Testing
     }
 
     @Test func tablesAreSharedOutBySize() {
-        func table(_ name: String, _ bytes: UInt64) -> ImportCopy.Table {
-            ImportCopy.Table(schema: "s", name: name, bytes: bytes)
+        func table(_ name: String, _ bytes: UInt64) -> CatalogTable {
+            CatalogTable(schema: "s", name: name, bytes: bytes)
         }
-        let parts = ImportCopy.divide([table("a", 10), table("b", 100), table("c", 60), table("d", 50)], into: 2)
+        let parts = InitialImportCopy.divide(
+            [table("a", 10), table("b", 100), table("c", 60), table("d", 50)], into: 2)
         #expect(parts.map { $0.map(\.name) } == [["b", "a"], ["c", "d"]])
     }
 }

@@ -75,17 +75,3 @@ package final class CopyChannelReader: ChannelInboundHandler, ByteSource, @unche
         Self.setReading(channel, true)
     }
 }
-
-/// A stream of bytes with blocking reads.
-package protocol ByteSource {
-    /// Reads exactly `count` bytes, or fewer at the end of the stream.
-    func read(exactly count: Int) throws -> [UInt8]
-}
-
-extension Descriptor: ByteSource {}
-
-/// Why a copy failed, in a sentence that says what to do.
-package struct CopyError: Error, CustomStringConvertible, Equatable {
-    package var description: String
-    package init(_ description: String) { self.description = description }
-}

@@ -2,86 +2,117 @@ import CLinux
 import Foundation
 import Glibc
 import Platform
-import Probes
 
-/// What lies between a program that writes and the line that it is sent on: a pipe, or a file when the program must not wait.
-package final class Spool {
-    private static let chunkBytes = 1 << 20
-    package let writer: Descriptor
-    package let reader: Descriptor
-    private let isFile: Bool
-    private var ended: Int32?
-    private var readBytes = 0
-    private var freedBytes = 0
+/// An unlinked file that buffers a copy between one writer and the network, so that a slow link does not hold up the
+/// database. Disk space is freed as the data is sent.
+package final class Spool: @unchecked Sendable {
+    /// A child process may write to this descriptor directly; see ``follow(chunkBytes:until:_:)``.
+    package let file: Descriptor
+    private let unsentBytesMax: UInt64
+    private let retainedBytes: UInt64
+    private let condition = NSCondition()
+    // Guarded by `condition`:
+    private var writtenBytes: UInt64 = 0
+    private var sentBytes: UInt64 = 0
+    private var freedBytes: UInt64 = 0
+    private var isComplete = false
+    private var isClosed = false
 
-    /// What is read makes room on the disk again, in steps of this size.
-    private static let freeStepBytes = 64 << 20
+    private static let freeStepBytes: UInt64 = 64 << 20
+    private static let pollMicroseconds: UInt32 = 10_000
 
-    private init(writer: Descriptor, reader: Descriptor, isFile: Bool) {
-        self.writer = writer
-        self.reader = reader
-        self.isFile = isFile
-    }
-
-    package static func pipe() throws -> Spool {
-        let (reader, writer) = try Descriptor.pipe()
-        return Spool(writer: writer, reader: reader, isFile: false)
-    }
-
-    /// - Parameter bytes: how much may be written if nobody reads meanwhile.
-    package static func file(in directory: String, bytes: UInt64) throws -> Spool {
-        let free = try DiskSpace(of: directory).availableBytes
-        guard free > bytes + bytes / 10 else {
-            throw CopyError(
-                "copying a leader needs as much free disk space there as its data takes: \(bytes >> 20) MB, and \(directory) has "
-                    + "\(free >> 20) MB. Start a follower, or make room")
-        }
-        let path = directory + "/copy.spool"
+    /// - Parameters:
+    ///   - unsentBytesMax: The backlog above which ``append(_:)`` blocks.
+    ///   - retainedBytes: How much sent data stays readable, for a receiver that resumes after an outage.
+    package init(in directory: String, unsentBytesMax: UInt64 = .max, retainedBytes: UInt64 = 0) throws {
+        self.unsentBytesMax = unsentBytesMax
+        self.retainedBytes = retainedBytes
+        let path = "\(directory)/copy-\(UUID()).spool"
+        let number = open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
+        guard number >= 0 else { throw Descriptor.Failure(code: errno) }
+        // An unlinked file disappears with its last descriptor, even after a crash.
         unlink(path)
-        let writer = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0o600)
-        guard writer >= 0 else { throw Descriptor.Failure(code: errno) }
-        let reader = open(path, O_RDWR | O_CLOEXEC)
-        guard reader >= 0 else {
-            close(writer)
-            throw Descriptor.Failure(code: errno)
-        }
-        // Without a name it goes with the last that uses it, whatever happens.
-        unlink(path)
-        return Spool(writer: Descriptor(writer), reader: Descriptor(reader), isFile: true)
+        file = Descriptor(number)
     }
 
-    /// The next piece; nil when `child` has ended and everything is read.
-    package func next(_ child: pid_t) throws -> [UInt8]? {
-        while true {
-            // Asked before reading: what it wrote last is found then.
-            let isOver = isFile && status(child, waits: false) != nil
-            let piece = try read()
-            if !piece.isEmpty { return piece }
-            if !isFile || isOver { return nil }
-            usleep(10_000)
+    deinit { file.close() }
+
+    package func append(_ bytes: [UInt8]) throws {
+        try condition.withLock {
+            while writtenBytes - sentBytes > unsentBytesMax, !isClosed { condition.wait() }
+            if isClosed { throw CancellationError() }
+        }
+        // Writing needs no lock, because readers stay below `writtenBytes`.
+        try file.write(bytes)
+        update { writtenBytes += UInt64(bytes.count) }
+    }
+
+    /// Marks the end of the data.
+    package func complete() { update { isComplete = true } }
+
+    /// Makes all blocked and later reads and appends throw `CancellationError`.
+    package func close() { update { isClosed = true } }
+
+    /// Passes the data from `offset` to its end to `send`. Returns false if the spool does not have that offset.
+    package func stream(from offset: UInt64, chunkBytes: Int, _ send: ([UInt8]) throws -> Void) throws -> Bool {
+        var offset = offset
+        while let chunk = try read(from: offset, upTo: chunkBytes) {
+            if chunk.isEmpty { return true }
+            try send(chunk)
+            offset += UInt64(chunk.count)
+            sent(through: offset)
+        }
+        return false
+    }
+
+    /// Passes what a child process writes to ``file`` to `send`, until the child has exited and all is sent.
+    package func follow(chunkBytes: Int, until hasExited: () -> Bool, _ send: ([UInt8]) throws -> Void) throws {
+        var (offset, isLastPass) = (UInt64(0), false)
+        while !isLastPass {
+            // Check for the child's exit before reading the file's size, so that its last write is not missed.
+            isLastPass = hasExited()
+            var status = stat()
+            guard fstat(file.number, &status) == 0 else { throw Descriptor.Failure(code: errno) }
+            let end = UInt64(status.st_size)
+            if end == offset { usleep(Self.pollMicroseconds) }
+            update { (writtenBytes, isComplete) = (end, true) }
+            _ = try stream(from: offset, chunkBytes: chunkBytes, send)
+            offset = end
         }
     }
 
-    /// Whole pieces where possible: they compress better, and a pipe gives 64 KB at a time.
-    private func read() throws -> [UInt8] {
-        let bytes = try reader.read(exactly: Self.chunkBytes)
-        readBytes += bytes.count
-        if isFile, readBytes - freedBytes >= Self.freeStepBytes {
-            // Where the file system cannot do it, the space is free in the end.
-            _ = wolfscale_free_beginning(reader.number, Int64(readBytes))
-            freedBytes = readBytes
+    /// Waits for data at `offset`. Returns no bytes at the end, and nil if the spool does not have that offset.
+    func read(from offset: UInt64, upTo count: Int) throws -> [UInt8]? {
+        try condition.withLock {
+            guard offset >= freedBytes, offset <= writtenBytes else { return nil }
+            while offset == writtenBytes, !isComplete, !isClosed { condition.wait() }
+            if isClosed { throw CancellationError() }
+            let count = min(count, Int(writtenBytes - offset))
+            return try [UInt8](unsafeUninitializedCapacity: count) { space, filled in
+                var result: Int
+                repeat {
+                    result = pread(file.number, space.baseAddress, count, off_t(offset))
+                } while result < 0 && errno == EINTR
+                guard result > 0 || count == 0 else { throw Descriptor.Failure(code: result < 0 ? errno : EIO) }
+                filled = max(0, result)
+            }
         }
-        return bytes
     }
 
-    /// Waits for the child's end.
-    package func status(_ child: pid_t) -> Int32 { status(child, waits: true) ?? -1 }
-
-    private func status(_ child: pid_t, waits: Bool) -> Int32? {
-        if ended == nil {
-            ended = waits ? ChildProcess.wait(for: child) : ChildProcess.wait(for: child, within: .zero)
+    /// Records that the data before `offset` has been sent, which frees its disk space and unblocks the writer.
+    func sent(through offset: UInt64) {
+        update {
+            sentBytes = max(sentBytes, offset)
+            guard sentBytes > freedBytes + retainedBytes + Self.freeStepBytes else { return }
+            freedBytes = sentBytes - retainedBytes
+            // If the file system cannot punch holes, the space is freed when the file is closed.
+            _ = wolfscale_free_beginning(file.number, Int64(freedBytes))
         }
-        return ended
+    }
+
+    private func update(_ change: () -> Void) {
+        condition.withLock(change)
+        condition.broadcast()
     }
 }
 

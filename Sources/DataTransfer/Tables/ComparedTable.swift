@@ -1,4 +1,3 @@
-import Foundation
 import MariaDBClient
 
 /// A table's columns and primary key. Builds the statements that checksum ranges of its rows.
@@ -7,11 +6,6 @@ package struct ComparedTable: Codable, Sendable, Equatable {
         var name: String
         /// Whether the column's values must be written as hexadecimal literals.
         var isBinary: Bool
-
-        init(name: String, isBinary: Bool) {
-            self.name = name
-            self.isBinary = isBinary
-        }
 
         fileprivate var quoted: String { SQLSession.quoted(name) }
         /// An SQL expression that returns the column's value as a literal.
@@ -28,6 +22,12 @@ package struct ComparedTable: Codable, Sendable, Equatable {
             self.after = after
             self.through = through
         }
+
+        /// The keys to report for a range that differs: those `found`, or its bounds as `4711…4800` if they are unknown.
+        package func keys(found: [String]?) -> [String] {
+            let bounds = [after, through].map { ($0 ?? []).joined(separator: ",").filter { $0 != "'" } }
+            return found ?? [bounds.joined(separator: "…")]
+        }
     }
 
     /// The table that stores checksums. Each server computes its own, because the INSERT is replicated as a statement.
@@ -40,25 +40,24 @@ package struct ComparedTable: Codable, Sendable, Equatable {
     /// The names of the FLOAT columns.
     var floats: Set<String> = []
 
-    init(schema: String, name: String, columns: [String], key: [KeyColumn]) {
-        self.schema = schema
-        self.name = name
-        self.columns = columns
-        self.key = key
-    }
-
     package var description: String { "\(schema).\(name)" }
     private var quoted: String { SQLSession.quoted(schema) + "." + SQLSession.quoted(name) }
 
     // MARK: Statements
 
     /// A query for the key of the range's row number `rows`. It returns nothing if the range has fewer rows.
-    package func boundary(of range: Range, rows: Int) -> String {
+    func boundary(of range: Range, rows: Int) -> String {
         let order = key.map(\.quoted).joined(separator: ", ")
         return """
             SELECT \(key.map(\.literal).joined(separator: ", ")) FROM \(quoted) FORCE INDEX (PRIMARY) \
             WHERE \(condition(range)) ORDER BY \(order) LIMIT \(rows - 1), 1
             """
+    }
+
+    /// The part of `range` that holds its first `rows` rows; all of it if it has fewer.
+    package func prefix(_ rows: Int, of range: Range, _ session: SQLSession) throws(SQLError) -> Range {
+        let end = try session.query(boundary(of: range, rows: rows)).rows.first?.compactMap { $0 }
+        return Range(after: range.after, through: end ?? range.through)
     }
 
     package func checksum(of range: Range, run: String, item: String) -> String {
@@ -135,10 +134,12 @@ package struct ComparedTable: Codable, Sendable, Equatable {
         return
             "\(column) \(sign) \(value) OR (\(column) = \(value) AND (\(compare(rest, index + 1, sign, isInclusive: isInclusive))))"
     }
+}
 
-    // MARK: Listing tables
+// MARK: Listing tables
 
-    package struct Found: Sendable {
+extension ComparedTable {
+    package struct Inventory: Sendable {
         package var tables: [ComparedTable] = []
         package var skipped: [String] = []
         /// Tables that the server cannot open, and why.
@@ -151,7 +152,7 @@ package struct ComparedTable: Codable, Sendable, Equatable {
     /// - Parameter needsKey: Whether to skip tables that cannot be read in primary key ranges.
     package static func find(
         only: String? = nil, needsKey: Bool = true, _ session: SQLSession
-    ) throws(SQLError) -> Found {
+    ) throws(SQLError) -> Inventory {
         var found = try find(in: TableRange(only: only.flatMap { TableRange.Name($0) }), needsKey: needsKey, session)
         if let only { found.tables.removeAll { $0.description != only } }
         return found
@@ -160,7 +161,7 @@ package struct ComparedTable: Codable, Sendable, Equatable {
     /// Each statement reads one table of `information_schema`. With joins, the server would compare all of their rows with each other.
     package static func find(
         in range: TableRange, needsKey: Bool = true, _ session: SQLSession
-    ) throws(SQLError) -> Found {
+    ) throws(SQLError) -> Inventory {
         let columns = try Dictionary(
             grouping: session.query(
                 """
@@ -176,7 +177,7 @@ package struct ComparedTable: Codable, Sendable, Equatable {
                 WHERE INDEX_NAME = 'PRIMARY' AND \(range.condition()) ORDER BY TABLE_SCHEMA, TABLE_NAME, SEQ_IN_INDEX
                 """
             ).rows, by: { TableRange.Name($0) })
-        var found = Found()
+        var found = Inventory()
         for row in try session.query(
             """
             SELECT TABLE_SCHEMA, TABLE_NAME, ENGINE FROM information_schema.TABLES \
@@ -208,8 +209,7 @@ package struct ComparedTable: Codable, Sendable, Equatable {
 
     private static func whyUnreadable(_ name: TableRange.Name, _ session: SQLSession) throws(SQLError) -> String? {
         do throws(SQLError) {
-            try session.query(
-                "SELECT 1 FROM \(SQLSession.quoted(name.schema)).\(SQLSession.quoted(name.table)) LIMIT 0")
+            try session.query("SELECT 1 FROM \(name.quoted) LIMIT 0")
             return nil
         } catch {
             guard error.kind == .server else { throw error }
@@ -240,13 +240,9 @@ package struct TableCheck: Codable, Sendable, Hashable {
     package var item: String
     package var rows: String
     package var checksum: String
+}
 
-    init(item: String, rows: String, checksum: String) {
-        self.item = item
-        self.rows = rows
-        self.checksum = checksum
-    }
-
+extension TableCheck {
     /// Wraps a plain name, for responses that list names instead of checksums.
     package init(name: String) { self.init(item: name, rows: "", checksum: "") }
 
@@ -260,7 +256,7 @@ package struct TableCheck: Codable, Sendable, Hashable {
                 "SELECT item, found, crc FROM \(ComparedTable.results) WHERE run = ? ORDER BY item", [.string(run)]
             ).rows.map(TableCheck.init)
         } catch {
-            // Without the table there are no results.
+            // A server that lacks the checksum table has no results.
             if error.errno == 1146 { return [] }
             throw error
         }

@@ -33,8 +33,8 @@ package struct DatabaseObject: Codable, Equatable, Sendable {
 /// Creates accounts, triggers, routines, views and events on a server.
 package struct ObjectWriter {
     /// A session with administrative privileges on the target server.
-    package let cluster: SQLSession
-    package let note: (_ name: String, _ error: SQLError) -> Void
+    private let cluster: SQLSession
+    private let note: (_ name: String, _ error: SQLError) -> Void
 
     package init(cluster: SQLSession, note: @escaping (_ name: String, _ error: SQLError) -> Void) {
         self.cluster = cluster
@@ -68,13 +68,8 @@ package struct ObjectWriter {
     private func create(_ item: DatabaseObject) throws(SQLError) {
         guard let collation = item.databaseCollation else { return try execute(item) }
         let alter = "ALTER DATABASE \(SQLSession.quoted(collation.schema)) COLLATE "
-        try cluster.query(alter + SQLSession.quoted(collation.atCreation))
-        let restore = alter + SQLSession.quoted(collation.current)
-        do throws(SQLError) { try execute(item) } catch {
-            if !cluster.isLost { try cluster.query(restore) }
-            throw error
-        }
-        try cluster.query(restore)
+        let (old, current) = (SQLSession.quoted(collation.atCreation), SQLSession.quoted(collation.current))
+        try cluster.between(alter + old, and: alter + current) { () throws(SQLError) in try execute(item) }
     }
 
     private func execute(_ item: DatabaseObject) throws(SQLError) {
@@ -91,21 +86,18 @@ package struct ObjectWriter {
                 if let converted = row.bytes(0) { bytes = Array(converted) }
             }
         }
-        try cluster.query("SET SESSION character_set_client = \(characterSet)")
-        let restore = "SET SESSION character_set_client = utf8mb4"
-        do throws(SQLError) { try cluster.query(bytes: bytes) } catch {
-            if !cluster.isLost { try cluster.query(restore) }
-            throw error
+        let set = "SET SESSION character_set_client = "
+        try cluster.between(set + characterSet, and: set + "utf8mb4") { () throws(SQLError) in
+            try cluster.query(bytes: bytes)
         }
-        try cluster.query(restore)
     }
 }
 
 /// Reads the definitions of a server's accounts, triggers, routines, views and events.
 package struct ObjectReader {
-    package let source: SQLSession
-    package let includes: (_ schema: String) -> Bool
-    package let note: (_ name: String, _ error: SQLError) -> Void
+    private let source: SQLSession
+    private let includes: (_ schema: String) -> Bool
+    private let note: (_ name: String, _ error: SQLError) -> Void
     /// Whether the statements replace accounts that already exist on the target.
     package var replacesAccounts = false
     /// Whether programs keep the database collation that they were created with. The writer then alters the database for a moment.
@@ -113,12 +105,11 @@ package struct ObjectReader {
 
     package init(
         source: SQLSession, includes: @escaping (_ schema: String) -> Bool,
-        note: @escaping (_ name: String, _ error: SQLError) -> Void, replacesAccounts: Bool = false
+        note: @escaping (_ name: String, _ error: SQLError) -> Void
     ) {
         self.source = source
         self.includes = includes
         self.note = note
-        self.replacesAccounts = replacesAccounts
     }
 
     package func programs() throws(SQLError) -> [DatabaseObject] {
@@ -186,14 +177,14 @@ package struct ObjectReader {
     ///
     /// - Parameter inspect: Called with each account's CREATE USER statement.
     package func accounts(
-        look: (_ statement: String, _ name: String) throws(SQLError) -> Void = { _, _ in }
+        inspect: (_ statement: String, _ name: String) throws(SQLError) -> Void = { _, _ in }
     ) throws(SQLError) -> [DatabaseObject] {
         // Roles come first, because accounts refer to them.
         let rows = try source.query("SELECT User, Host, is_role = 'Y' FROM mysql.user ORDER BY 3 DESC, 1, 2").rows
         var accounts: [DatabaseObject] = []
         var grants: [DatabaseObject] = []
         for row in rows {
-            guard let user = row[0], let host = row[1], !user.isEmpty, !ServerOwned.isAccount(user: user, host: host)
+            guard let user = row[0], let host = row[1], !user.isEmpty, !BuiltInObjects.isAccount(user: user, host: host)
             else { continue }
             let isRole = row[2] == "1"
             let name = isRole ? SQLSession.quoted(user) : "\(SQLSession.quoted(user))@\(SQLSession.quoted(host))"
@@ -203,7 +194,7 @@ package struct ObjectReader {
                         DatabaseObject(
                             name: "role \(name)", statement: "CREATE ROLE IF NOT EXISTS \(name)", user: user))
                 } else if let statement = try source.query("SHOW CREATE USER \(name)").scalar {
-                    try look(statement, name)
+                    try inspect(statement, name)
                     let create = replacesAccounts ? "CREATE OR REPLACE USER" : "CREATE USER IF NOT EXISTS"
                     accounts.append(
                         DatabaseObject(

@@ -29,7 +29,7 @@ package struct GrantTables: Codable, Equatable, Sendable {
         static let everyone = Account(user: "PUBLIC", host: "")
 
         var name: String { host.isEmpty ? "role \(user)" : "account \(user)@\(host)" }
-        var isServerOwned: Bool { ServerOwned.isLocalAccount(user: user, host: host) }
+        var isServerOwned: Bool { BuiltInObjects.isLocalAccount(user: user, host: host) }
     }
 
     private var tables: [Table]

@@ -1,6 +1,5 @@
 import Foundation
 import MariaDBClient
-import Synchronization
 
 /// Opens sessions with the largest `max_allowed_packet` that MariaDB supports.
 ///
@@ -25,35 +24,21 @@ package enum LargePacketSession {
 
         let statement = raise(whileConnected: try holder.query("SELECT CONNECTION_ID()").scalar ?? "0")
         let raiser = try SQLSession(control)
-        let outcome = Outcome()
-        outcome.ended.enter()
-        Thread.detachNewThread { outcome.run(statement, on: raiser) }
+        let raising = WorkerThread<String>("packet-limit") {
+            defer { raiser.close() }
+            do throws(SQLError) { try raiser.query(statement) } catch { return error.message }
+            return "the statement ended early"
+        }
         defer {
             holder.close()
             // If the server does not answer, it restores the setting without being waited for.
-            if outcome.ended.wait(timeout: .now() + .seconds(30)) == .timedOut { raiser.interrupt() }
+            if !raising.isFinished(within: .seconds(30)) { raiser.interrupt() }
         }
         while try !isRaised(holder) {
-            guard outcome.ended.wait(timeout: .now() + .milliseconds(2)) == .success else { continue }
-            throw SQLError(kind: .client, message: "cannot raise max_allowed_packet: \(outcome.failure)")
+            guard raising.isFinished(within: .milliseconds(2)), let reason = try? raising.join() else { continue }
+            throw SQLError(kind: .client, message: "cannot raise max_allowed_packet: \(reason)")
         }
         return try SQLSession(login)
-    }
-
-    private final class Outcome: Sendable {
-        let ended = DispatchGroup()
-        private let message = Mutex("the statement ended early")
-
-        var failure: String { message.withLock { $0 } }
-
-        func run(_ statement: String, on session: SQLSession) {
-            do throws(SQLError) { try session.query(statement) } catch {
-                let text = error.message
-                message.withLock { $0 = text }
-            }
-            session.close()
-            ended.leave()
-        }
     }
 
     private static func isRaised(_ session: SQLSession) throws(SQLError) -> Bool {

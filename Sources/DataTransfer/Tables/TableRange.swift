@@ -25,6 +25,7 @@ package struct TableRange: Codable, Sendable, Hashable {
         }
 
         package var description: String { "\(schema).\(table)" }
+        package var quoted: String { SQLSession.quoted(schema) + "." + SQLSession.quoted(table) }
     }
 
     /// The exclusive lower bound; nil to start at the first table.
@@ -83,5 +84,24 @@ package struct TableRange: Codable, Sendable, Hashable {
     package static func parts(of names: [Name], size: Int) -> [TableRange] {
         let ends = stride(from: size - 1, to: names.count - 1, by: size).map { Optional(names[$0]) }
         return zip([nil] + ends, ends + [nil]).map { TableRange(after: $0, through: $1) }
+    }
+}
+
+/// A group of schema or account definitions that one query reads and checksums.
+package enum DefinitionScope: Codable, Sendable, Hashable {
+    /// Accounts, roles, privileges and `CREATE SERVER` entries, except those of users that are local to each server.
+    case accounts(except: [String])
+    case routines
+    /// The definitions of databases and triggers.
+    case databases
+    case tables(TableRange)
+    /// The options of sequences, without their current values. The query fails on a server that lacks one of them.
+    case sequences([TableRange.Name])
+
+    /// A scope gets a new key when its content changes. Sites with different releases then skip the comparison, instead of
+    /// reporting false differences.
+    private enum CodingKeys: String, CodingKey {
+        case accounts, routines, databases, sequences
+        case tables = "tablesWithForeignKeys"
     }
 }

@@ -12,14 +12,15 @@ package struct SiteCluster {
     private let bridge: BridgeDriver
     /// The node through which the copy is written.
     package let endpoint: SiteEndpoint
-    private let others: [SiteEndpoint]
+    /// All nodes of the cluster, starting with ``endpoint``.
+    private let endpoints: [SiteEndpoint]
     private let stateID: String
     let domain: UInt32
 
     /// Whether the cluster's UUID differs from the one in the membership.
     var isNew: Bool { bridge.identity.map { $0.stateID != stateID } ?? false }
     var login: SQLConfiguration { bridge.login(to: endpoint) }
-    var nodes: [SQLConfiguration] { ([endpoint] + others).map { bridge.login(to: $0) } }
+    var nodes: [SQLConfiguration] { endpoints.map { bridge.login(to: $0) } }
 
     /// Probes the site's cluster, which may have been bootstrapped again. All nodes must answer, because Galera does
     /// not replicate every part of a reload.
@@ -62,16 +63,8 @@ package struct SiteCluster {
         }
         return SiteCluster(
             bridge: bridge, endpoint: best.endpoint,
-            others: members.map(\.endpoint).filter { $0 !== best.endpoint },
+            endpoints: [best.endpoint] + members.map(\.endpoint).filter { $0 !== best.endpoint },
             stateID: best.observation.stateID, domain: best.observation.domain)
-    }
-
-    private init(
-        bridge: BridgeDriver, endpoint: SiteEndpoint, others: [SiteEndpoint], stateID: String,
-        domain: UInt32
-    ) {
-        (self.bridge, self.endpoint, self.others) = (bridge, endpoint, others)
-        (self.stateID, self.domain) = (stateID, domain)
     }
 
     /// What a cluster with a new UUID holds in its own GTID domain, compared with the log.
@@ -86,7 +79,7 @@ package struct SiteCluster {
 
     package func history(after logged: GTIDPosition) async throws -> HistoryMatch {
         var result = HistoryMatch.empty
-        for endpoint in [endpoint] + others {
+        for endpoint in endpoints {
             let seen = try await bridge.look(at: endpoint)
             let own = seen.binlogState.position[domain]?.sequence ?? 0
             let start = seen.binlogStart?[domain]?.sequence ?? 0
@@ -107,8 +100,8 @@ package struct SiteCluster {
     }
 
     /// Fences all nodes, and removes the bridge's replication channel from them.
-    func close() async throws {
-        let failures = await bridge.site.failures(at: [endpoint] + others) { endpoint in
+    func fence() async throws {
+        let failures = await bridge.site.failures(at: endpoints) { endpoint in
             try await GaleraSite.fence(endpoint)
             try await ChannelControl.remove(at: endpoint)
         }
@@ -136,7 +129,7 @@ package struct SiteCluster {
         if let last {
             state.advance(to: last)
         } else {
-            for endpoint in [endpoint] + others {
+            for endpoint in endpoints {
                 let seen = try await bridge.look(at: endpoint)
                 state.advance(to: GTIDState(seen.binlogState.gtids.filter { $0.domain == domain }))
             }
@@ -156,7 +149,7 @@ package struct SiteCluster {
 
     /// Sets `gtid_slave_pos` to the copy's position on every node, and removes the reload marker.
     func finish(at position: GTIDPosition, domains: Set<UInt32>, with last: GTID) async throws {
-        for endpoint in [endpoint] + others {
+        for endpoint in endpoints {
             let seen = try await bridge.look(at: endpoint)
             var target = GTIDPosition(seen.slavePosition.gtids.filter { !domains.contains($0.domain) })
             // Include the domains of external sources: they show the primary site that the copy has those transactions.
@@ -189,17 +182,6 @@ package struct SiteCluster {
     }
 }
 
-extension SiteReload {
-    static func isEmpty(_ endpoint: SiteEndpoint) async throws(SQLError) -> Bool {
-        try await endpoint.control.query(
-            """
-            SELECT COUNT(*) FROM information_schema.TABLES WHERE TABLE_SCHEMA NOT IN \
-            ('mysql', 'sys', 'information_schema', 'performance_schema')
-            """
-        ).scalar == "0"
-    }
-}
-
 extension BridgeDriver {
     /// Advances the cluster's GTID sequence past the log's. A cluster that was seeded from a copy continues the other
     /// site's count, so its transactions would be mistaken for old ones.
@@ -215,7 +197,7 @@ extension BridgeDriver {
         let nodes = site.endpoints.filter { !site.isOutside($0) }
         if let missing = nodes.first(where: { !$0.isReachable }) {
             throw ControlError.wrongState(
-                "this cluster has to go on counting after transaction \(last), which needs all its nodes: start \(missing.name)"
+                "this cluster must continue its GTID sequence after transaction \(last), which needs all its nodes: start \(missing.name)"
             )
         }
         for (index, node) in nodes.enumerated() {
@@ -228,9 +210,7 @@ extension BridgeDriver {
     ///
     /// - Returns: The sequence number that the transaction got.
     @discardableResult
-    func write(
-        _ statement: String, as sequence: UInt64, at endpoint: SiteEndpoint
-    ) async throws(SQLError) -> UInt64 {
+    func write(_ statement: String, as sequence: UInt64, at endpoint: SiteEndpoint) async throws(SQLError) -> UInt64 {
         try await endpoint.control.run(deadline: .seconds(60)) { session throws(SQLError) in
             var (number, step): (UInt64, UInt64) = (sequence, 1)
             while true {

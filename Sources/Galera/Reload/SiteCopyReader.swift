@@ -17,27 +17,9 @@ struct SiteCopyReader {
     /// The rows of these engines belong to other tables or servers. Inserting them would duplicate them there.
     private static let enginesWithoutRows: Set = ["MRG_MyISAM", "FEDERATED", "SPIDER"]
 
-    private struct Table: Equatable {
-        var schema: String
-        var name: String
-        var isView: Bool
-        var isSequence: Bool
-        var isVersioned: Bool
-        var isReplicated: Bool
-        var hasRows: Bool
-        var bytes: UInt64
-        var changed: String
-
-        var quoted: String { SQLSession.quoted(schema) + "." + SQLSession.quoted(name) }
-
-        static func == (a: Table, b: Table) -> Bool {
-            (a.schema, a.name, a.changed, a.isReplicated) == (b.schema, b.name, b.changed, b.isReplicated)
-        }
-    }
-
     private struct Definitions: Equatable {
         var databases: [DatabaseObject]
-        var tables: [Table]
+        var tables: [CatalogTable]
         var creations: [DatabaseObject]
         var programs: [DatabaseObject]
         var events: [DatabaseObject]
@@ -45,12 +27,13 @@ struct SiteCopyReader {
         var grantTables: GrantTables
 
         /// The CREATE TABLE statements without their AUTO_INCREMENT counters, which change constantly.
-        private var lastingCreations: [String] {
+        private var stableCreations: [String] {
             creations.map { $0.statement.replacing(/\ AUTO_INCREMENT=[0-9]+/, with: "") }
         }
 
         static func == (a: Self, b: Self) -> Bool {
-            a.databases == b.databases && a.tables == b.tables && a.lastingCreations == b.lastingCreations
+            a.databases == b.databases && a.tables.map(\.identity) == b.tables.map(\.identity)
+                && a.stableCreations == b.stableCreations
                 && a.programs == b.programs && a.events == b.events && a.accounts == b.accounts
                 && a.grantTables == b.grantTables
         }
@@ -65,17 +48,18 @@ struct SiteCopyReader {
         let (snapshot, position, definitions) = try begin(session, &notes)
         defer { snapshot.close() }
         let bytes = definitions.tables.reduce(0) { $0 + $1.bytes }
-        let beginning = SiteCopyBeginning(
+        let beginning = SiteCopyHeader(
             position: GTIDState(position.gtids), bytes: bytes, grantTables: definitions.grantTables)
         try send(.beginning(beginning))
         // Accounts come first, because later objects name them as definers.
         try send(.objects(definitions.accounts.filter { $0.statement.hasPrefix("CREATE") }))
         try send(.objects(definitions.databases))
         try send(.objects(definitions.creations))
-        for table in definitions.tables where table.hasRows && !table.isView && !table.isSequence {
+        for table in definitions.tables
+        where !Self.enginesWithoutRows.contains(table.engine) && !table.isView && !table.isSequence {
             try TableRows(schema: table.schema, name: table.name, isVersioned: table.isVersioned).read(
                 snapshot, into: table.quoted
-            ) { try send(table.isReplicated ? .rows($0) : .localRows($0)) }
+            ) { try send(table.engine == "InnoDB" ? .rows($0) : .localRows($0)) }
         }
         let sequences = try definitions.tables.filter(\.isSequence).map { table throws(SQLError) in
             let next = try session.query("SELECT next_not_cached_value FROM \(table.quoted)").scalar ?? "1"
@@ -106,15 +90,10 @@ struct SiteCopyReader {
     ) throws -> (SQLSession, GTIDPosition, Definitions) {
         var before = try definitions(session, &notes)
         for _ in 0..<Self.attemptsMax {
-            var login = login
-            login.initStatements += TableRows.settings
-            login.initStatements += [
-                "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ", "START TRANSACTION WITH CONSISTENT SNAPSHOT",
-            ]
-            let snapshot = try SQLSession(login)
+            let snapshot = try SQLSession.snapshot(login, settings: TableRows.settings)
             guard let position = try RowSnapshot.position(of: snapshot, mayRaisePacketLimit: true) else {
                 throw CopyError(
-                    "\(login.address) does not say where its binary log stands; set log_bin and log_slave_updates there"
+                    "\(login.address) does not report its binlog position; set log_bin and log_slave_updates there"
                 )
             }
             let after = try definitions(session, &notes)
@@ -128,12 +107,12 @@ struct SiteCopyReader {
     private func definitions(_ session: SQLSession, _ notes: inout [String]) throws(SQLError) -> Definitions {
         var found: [String] = []
         defer { notes = found }
-        var reader = ObjectReader(source: session, includes: { !ServerOwned.isDatabase($0) }) { name, error in
+        var reader = ObjectReader(source: session, includes: { !BuiltInObjects.isDatabase($0) }) { name, error in
             found.append("\(name): \(error.message)")
         }
         reader.replacesAccounts = true
         reader.keepsDatabaseCollations = true
-        let tables = try tables(session)
+        let tables = try CatalogTable.all(session)
         return Definitions(
             databases: try databases(session), tables: tables,
             creations: try tables.filter { !$0.isView }.map { table throws(SQLError) in
@@ -160,23 +139,7 @@ struct SiteCopyReader {
         }
     }
 
-    private func tables(_ session: SQLSession) throws(SQLError) -> [Table] {
-        try session.query(
-            """
-            SELECT TABLE_SCHEMA, TABLE_NAME, TABLE_TYPE, COALESCE(ENGINE, ''), COALESCE(DATA_LENGTH, 0), \
-            COALESCE(CREATE_TIME, '') FROM information_schema.TABLES ORDER BY 1, 2
-            """
-        ).rows.compactMap { row in
-            guard let schema = row[0], let name = row[1], !ServerOwned.isDatabase(schema) else { return nil }
-            return Table(
-                schema: schema, name: name, isView: row[2] == "VIEW", isSequence: row[2] == "SEQUENCE",
-                isVersioned: row[2] == "SYSTEM VERSIONED",
-                isReplicated: row[3] == "InnoDB", hasRows: !Self.enginesWithoutRows.contains(row[3] ?? ""),
-                bytes: row[4].flatMap { UInt64($0) } ?? 0, changed: row[5] ?? "")
-        }
-    }
-
-    private func creation(of table: Table, _ session: SQLSession) throws(SQLError) -> DatabaseObject {
+    private func creation(of table: CatalogTable, _ session: SQLSession) throws(SQLError) -> DatabaseObject {
         DatabaseObject(
             name: "table \(table.schema).\(table.name)",
             statement: try CreateTableStatement.read(table.quoted, isSequence: table.isSequence, session),

@@ -1,4 +1,5 @@
 import ClusterCore
+import DataTransfer
 import Logging
 import MariaDBClient
 import Platform
@@ -13,7 +14,11 @@ package final class SiteCopyServer {
     private let directory: String
     private let logger: Logger
     /// The current copies, by the `node.id` of the receiver.
-    private var donors: [String: SiteCopyDonor] = [:]
+    private var copies: [String: (id: String, spool: Spool)] = [:]
+
+    private nonisolated static let chunkBytes = 256 << 10
+    /// How much sent data may be lost in flight when the link fails. The spool keeps that much.
+    private static let inFlightBytesMax: UInt64 = 256 << 20
 
     /// Called before a copy begins.
     private let prepare: @NodeLoop () async throws -> Void
@@ -30,49 +35,59 @@ package final class SiteCopyServer {
     package func open(for id: String) -> CopyStream {
         let ends: (Descriptor, Descriptor)
         do { ends = try Descriptor.socketPair() } catch { return .refused("\(error)") }
-        let line = ends.0
+        let socket = ends.0
         Task { [weak self, logger] in
             do {
-                let request = try await BlockingThread.run("site-copy") { try SiteCopyRequest.read(from: line) }
+                let request = try await BlockingThread.run("site-copy") { try SiteCopyRequest.read(from: socket) }
                 do {
-                    guard let donor = try await self?.donor(for: request, id) else { return line.close() }
-                    try await BlockingThread.run("site-copy") { try donor.send(over: line, from: request.offset) }
+                    guard let spool = try await self?.spool(for: request, id) else { return socket.close() }
+                    try await BlockingThread.run("site-copy") {
+                        if try spool.stream(from: request.offset, chunkBytes: Self.chunkBytes, socket.write) { return }
+                        let reason = "the copy is no longer at the other site, and begins again"
+                        try socket.write(SiteCopyFrame.failed(reason).encoded())
+                    }
                 } catch let error as ControlError {
-                    try line.write(SiteCopyDonor.refusal("\(error)"))
+                    try socket.write(SiteCopyFrame.failed("\(error)").encoded())
                 }
-            } catch { logger.info("the line to \(id) is cut; the copy waits for it", metadata: ["error": "\(error)"]) }
-            line.close()
+            } catch { logger.info("the link to \(id) is down; the copy waits for it", metadata: ["error": "\(error)"]) }
+            socket.close()
         }
         return .socket(ends.1.number)
     }
 
-    package func stop() { for donor in donors.values { donor.close() } }
+    package func stop() { for copy in copies.values { copy.spool.close() } }
 
-    private func donor(for request: SiteCopyRequest, _ id: String) async throws -> SiteCopyDonor {
-        if let donor = donors[id], donor.id == request.id { return donor }
+    private func spool(for request: SiteCopyRequest, _ id: String) async throws -> Spool {
+        if let copy = copies[id], copy.id == request.id { return copy.spool }
         guard request.offset == 0 else {
             throw ControlError.wrongState("the agent was restarted during the copy, which begins again")
         }
         try await prepare()
-        let endpoint = try await quietest()
+        let endpoint = try await leastBusyNode()
         // The receiver may have reconnected and repeated its request meanwhile. Two snapshots must never share an ID.
-        if let donor = donors[id], donor.id == request.id { return donor }
-        donors.removeValue(forKey: id)?.close()
-        let logger = logger
-        logger.notice("sending this site's data to \(id)", metadata: ["node": "\(endpoint.name)"])
-        let new = try SiteCopyDonor(id: request.id, from: bridge.login(to: endpoint), in: directory) { failure in
-            if let failure {
-                logger.warning("cannot copy this site's data: \(failure)", metadata: ["node": "\(endpoint.name)"])
-            } else {
-                logger.notice("all of this site's data is read", metadata: ["node": "\(endpoint.name)"])
+        if let copy = copies[id], copy.id == request.id { return copy.spool }
+        copies.removeValue(forKey: id)?.spool.close()
+        let node: Logger.Metadata = ["node": "\(endpoint.name)"]
+        logger.notice("sending this site's data to \(id)", metadata: node)
+        let free = try DiskSpace(of: directory).availableBytes
+        let spool = try Spool(in: directory, unsentBytesMax: free / 2, retainedBytes: Self.inFlightBytesMax)
+        copies[id] = (request.id, spool)
+        WorkerThread("site-copy") { [logger, login = bridge.login(to: endpoint)] in
+            defer { spool.complete() }
+            do {
+                try SiteCopyReader(login).run { try spool.append($0.encoded()) }
+                logger.notice("all of this site's data is read", metadata: node)
+            } catch {
+                logger.warning("cannot copy this site's data: \(error)", metadata: node)
+                // Send the reason to the receiver. If that fails too, it sees the connection end.
+                do { try spool.append(SiteCopyFrame.failed("\(error)").encoded()) } catch { spool.close() }
             }
         }
-        donors[id] = new
-        return new
+        return spool
     }
 
     /// The node with the fewest clients. In a tie, prefers one that the bridge does not use.
-    private func quietest() async throws -> SiteEndpoint {
+    private func leastBusyNode() async throws -> SiteEndpoint {
         var best: (endpoint: SiteEndpoint, clients: Int)?
         for endpoint in bridge.site.endpoints
         where [.healthy, .degraded].contains(endpoint.tracker.assessment.verdict) {

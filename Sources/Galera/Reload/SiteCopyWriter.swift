@@ -6,14 +6,24 @@ import Synchronization
 /// Writes another site's data into a Galera cluster, through one of its nodes; the others get it from that one.
 ///
 /// Rows are written by several sessions at once. Everything else is done in order, after the rows before it.
-final class SiteCopyWriter: @unchecked Sendable {
-    private let nodes: SiteCopyNodes
+final class SiteCopyWriter: Sendable {
+    struct Progress {
+        /// The offset in the stream at which the copy resumes after an outage.
+        var receivedBytes: UInt64 = 0
+        var writtenBytes: UInt64 = 0
+        var header: SiteCopyHeader?
+        var isComplete = false
+        /// Messages about objects that could not be copied.
+        var leftOut: [String] = []
+    }
+
+    private let nodes: PerNodeWriter
     private let administrator: SQLSession
     private let ownUser: String
     private let rows: RowWriters
-    private let notes = Mutex<[String]>([])
+    private let state = Mutex(Progress())
     /// The source's accounts; nil if it sends them as statements only.
-    private var grantTables: GrantTables?
+    private var grantTables: GrantTables? { progress.header?.grantTables }
 
     /// The session settings that are restored before each object is created. The source may hold definitions that this
     /// server's `sql_mode` rejects.
@@ -24,7 +34,7 @@ final class SiteCopyWriter: @unchecked Sendable {
     ///   - node: Where the rows are written, as the agent's account.
     ///   - logins: All nodes of the cluster, for what Galera does not replicate.
     init(to node: SQLConfiguration, of logins: [SQLConfiguration]) throws {
-        let nodes = SiteCopyNodes(logins)
+        let nodes = PerNodeWriter(logins)
         self.nodes = nodes
         ownUser = node.user
         var login = node
@@ -36,20 +46,32 @@ final class SiteCopyWriter: @unchecked Sendable {
         rows = try RowWriters(node) { try nodes.write(rows: $0) }
     }
 
-    /// Messages about objects that could not be copied.
-    var leftOut: [String] { notes.withLock { $0 } }
+    var progress: Progress { state.withLock { $0 } }
 
-    /// Drops all application databases, before the copy is written.
-    func begin(_ beginning: SiteCopyBeginning) throws {
-        grantTables = beginning.grantTables
-        for name in try administrator.applicationDatabases() {
-            try administrator.query("DROP DATABASE IF EXISTS \(SQLSession.quoted(name))")
+    /// Writes the frames from one connection. Returns when the copy is complete, or the connection has ended.
+    func receive(from source: some ByteSource) throws {
+        while !progress.isComplete, let (frame, bytes) = try SiteCopyFrame.read(from: ResumableSource(source: source)) {
+            try write(frame)
+            state.withLock { state in
+                state.receivedBytes += UInt64(bytes)
+                switch frame {
+                case .beginning(let header): state.header = header
+                case .rows(let statement), .localRows(let statement): state.writtenBytes += UInt64(statement.count)
+                case .end: state.isComplete = true
+                case .objects, .failed: break
+                }
+            }
         }
     }
 
-    /// Waits while the cluster is slower than the link.
-    func write(_ frame: SiteCopyFrame) throws {
+    /// Applies one frame. Blocks while the cluster is slower than the link.
+    private func write(_ frame: SiteCopyFrame) throws {
         switch frame {
+        case .beginning:
+            // The old databases are dropped only once the other site has started to send.
+            for name in try administrator.applicationDatabases() {
+                try administrator.query("DROP DATABASE IF EXISTS \(SQLSession.quoted(name))")
+            }
         case .rows(let statement): try rows.write(statement)
         case .localRows(let statement):
             try rows.finish()
@@ -63,8 +85,8 @@ final class SiteCopyWriter: @unchecked Sendable {
             try writeGrantTables()
             // Create the marker table, which a verification against a third site may already be writing to.
             try administrator.query(SiteMarks.definition)
-            notes.withLock { $0 += more }
-        case .beginning, .failed: break
+            state.withLock { $0.leftOut += more }
+        case .failed(let reason): throw CopyError(reason)
         }
     }
 
@@ -83,14 +105,13 @@ final class SiteCopyWriter: @unchecked Sendable {
         if let first = failures.first(where: { $0.hasPrefix("table ") || $0.hasPrefix("database ") }) {
             throw CopyError("this cluster does not accept \(first)")
         }
-        notes.withLock { $0 += failures }
+        state.withLock { $0.leftOut += failures }
     }
 
     /// - Returns: the objects that the server refused, each with the reason.
     private func execute(_ objects: [DatabaseObject]) throws(SQLError) -> [String] {
         var failures: [String] = []
-        let writer = ObjectWriter(cluster: administrator) { name, error in failures.append("\(name): \(error.message)")
-        }
+        let writer = ObjectWriter(cluster: administrator) { failures.append("\($0): \($1.message)") }
         try writer.create(
             objects.map { object in
                 var object = object
@@ -113,7 +134,7 @@ final class SiteCopyWriter: @unchecked Sendable {
             try nodes.forEach { try GrantTables.administerAllRoles($0) }
         }
         let failures = try execute(objects)
-        if grantTables == nil { notes.withLock { $0 += failures } }
+        if grantTables == nil { state.withLock { $0.leftOut += failures } }
     }
 
     /// Whether strict password validation is active, under which the server refuses `CREATE USER` with a password hash.
@@ -130,7 +151,88 @@ final class SiteCopyWriter: @unchecked Sendable {
         guard let grantTables else { return }
         try administrator.query(Self.objectSettings)
         let own = try GrantTables(readFrom: administrator, except: ownUser)
-        try KeptAccounts.record(own.objects.subtracting(grantTables.objects), administrator)
+        try PreservedAccounts.record(own.objects.subtracting(grantTables.objects), administrator)
         try nodes.forEach { try grantTables.write(to: $0, except: ownUser) }
+    }
+}
+
+/// Reports a lost connection as the end of the stream, so that the copy resumes instead of failing.
+private struct ResumableSource<Source: ByteSource>: ByteSource {
+    let source: Source
+
+    func read(exactly count: Int) throws -> [UInt8] {
+        do { return try source.read(exactly: count) } catch is CopyError { return [] }
+    }
+}
+
+/// Writes what Galera does not replicate to each node of the cluster separately, outside the binary logs.
+private final class PerNodeWriter: Sendable {
+    private let logins: [SQLConfiguration]
+    private let state = Mutex((rowSessions: [InsertSession](), isClosed: false))
+    /// Held while the row sessions are in use.
+    private let writing = NSLock()
+
+    init(_ nodes: [SQLConfiguration]) {
+        logins = nodes.map { node in
+            var login = node
+            login.initStatements += [
+                SessionDefaults.statement,
+                // The node must have applied the DDL statements that were executed at another node.
+                "SET SESSION wsrep_sync_wait = 1", "SELECT 1 FROM mysql.global_priv LIMIT 1",
+                "SET SESSION wsrep_on = OFF, sql_log_bin = 0",
+            ]
+            return login
+        }
+    }
+
+    /// Executes an INSERT of ``TableRows``. All tables must exist before the first call.
+    func write(rows statement: [UInt8]) throws {
+        writing.lock()
+        defer { writing.unlock() }
+        if state.withLock({ $0.rowSessions.isEmpty }) {
+            let sessions = try logins.map { try InsertSession($0) }
+            state.withLock { $0.rowSessions = sessions }
+        }
+        let (sessions, isClosed) = state.withLock { ($0.rowSessions, $0.isClosed) }
+        if isClosed { throw CancellationError() }
+        for session in sessions { try session.write(statement) }
+    }
+
+    /// Calls `body` with a new session at each node.
+    func forEach(_ body: (SQLSession) throws -> Void) throws {
+        for login in logins {
+            if state.withLock({ $0.isClosed }) { throw CancellationError() }
+            let session = try SQLSession(login)
+            defer { session.close() }
+            try body(session)
+        }
+    }
+
+    /// Aborts the writes on all nodes. May be called from any thread.
+    func close() {
+        state.withLock { state in
+            state.isClosed = true
+            for session in state.rowSessions { session.interrupt() }
+        }
+    }
+}
+
+/// The accounts, roles and servers that the last copy found at this site only, and kept. `wolfscale verify` accepts that the other
+/// site lacks them.
+enum PreservedAccounts {
+    private static let table = "mysql.wolfscale_kept_accounts"
+
+    /// Reads the names of the preserved accounts, in the form of ``GrantTables/objects``. Empty if the site was never
+    /// reloaded.
+    static func read(_ session: SQLSession) throws(SQLError) -> [String] {
+        try session.rowsIfTableExists("SELECT name FROM \(table)")?.compactMap { $0[0] } ?? []
+    }
+
+    /// Replaces the list of preserved accounts on all nodes of the cluster.
+    static func record(_ names: Set<String>, _ session: SQLSession) throws(SQLError) {
+        try session.query(
+            "CREATE OR REPLACE TABLE \(table) (name VARCHAR(400) COLLATE utf8mb4_bin PRIMARY KEY) ENGINE=InnoDB ROW_FORMAT=DYNAMIC"
+        )
+        for name in names.sorted() { try session.execute("REPLACE INTO \(table) VALUES (?)", [.string(name)]) }
     }
 }

@@ -2,10 +2,10 @@ import APIModel
 import ClusterCore
 import DataTransfer
 import Foundation
+import Jobs
 import Logging
 import MariaDBClient
 import NIOCore
-import NIOPosix
 import Orphans
 import Platform
 import Probes
@@ -21,17 +21,50 @@ import WANLink
 package final class SiteReload: NodeComponent {
     package let environment: NodeEnvironment
     private unowned let bridge: BridgeDriver
-    package private(set) var status = SiteReloadStatus()
-    private var work: Task<Void, Never>?
+    private let timeouts: Timeouts
+    private let job: Job
+    /// Checks whether a reload may start automatically.
+    private let startCheck: Job
+    /// The writer of the latest attempt, which has its progress.
     private var writer: SiteCopyWriter?
-    private var lookedAt = ContinuousClock.now - .seconds(60)
+    private var orphanDirectory: String?
 
     private static let attemptsMax = 10
-    private static let lookInterval = Duration.seconds(2)
 
-    package init(_ environment: NodeEnvironment, _ bridge: BridgeDriver) {
+    package struct Timeouts: Sendable {
+        var retry = Backoff(from: .seconds(2), upTo: .seconds(30))
+        var startCheck = Duration.seconds(2)
+        var nodePoll = Duration.seconds(1)
+        var poll = Duration.milliseconds(100)
+        var reconnect = Duration.milliseconds(300)
+        var export = Duration.seconds(60)
+        var leader = Duration.seconds(15)
+        var membership = Duration.seconds(30)
+    }
+
+    init(_ environment: NodeEnvironment, _ bridge: BridgeDriver, timeouts: Timeouts = Timeouts()) {
         self.environment = environment
         self.bridge = bridge
+        self.timeouts = timeouts
+        job = environment.jobs.makeJob("site reload", backoff: timeouts.retry)
+        startCheck = environment.jobs.makeJob("the check for an empty site", backoff: .fixed(timeouts.startCheck))
+    }
+
+    package var status: SiteReloadStatus {
+        var report = SiteReloadStatus()
+        switch job.state {
+        case .idle: report.state = .none
+        // Only a shutdown cancels a reload, and the next agent resumes it.
+        case .running, .cancelled: report.state = .running
+        case .finished: report.state = .finished
+        case .failed: report.state = .failed
+        }
+        (report.step, report.failure, report.orphans) = (job.step, job.failure, orphanDirectory)
+        guard let progress = writer?.progress else { return report }
+        (report.copiedBytes, report.receivedBytes) = (progress.writtenBytes, progress.receivedBytes)
+        report.totalBytes = progress.header?.bytes ?? 0
+        if progress.isComplete { report.leftOut = progress.leftOut }
+        return report
     }
 
     /// The progress of a running reload, for `wolfscale status`.
@@ -42,7 +75,7 @@ package final class SiteReload: NodeComponent {
     }
 
     package func stop() {
-        work?.cancel()
+        job.cancel()
         writer?.close()
     }
 
@@ -52,26 +85,17 @@ package final class SiteReload: NodeComponent {
     /// Called periodically.
     package func runIfNeeded() {
         if cluster.isLeftBehind, case .following = bridge.bridge.state {
-            bridge.handle(
-                .reload(
-                    reason:
-                        "the log no longer reaches back to what this site has. Run `wolfscale bridge reload` here"
-                ))
+            let reason = "the log no longer reaches back to what this site has. Run `wolfscale bridge reload` here"
+            bridge.handle(.reload(reason: reason))
         }
-        guard work == nil, status.state != .failed, case .needsCopy = bridge.bridge.state,
-            obstacle == nil,
-            let endpoint = bridge.site.chosen, ContinuousClock.now - lookedAt > Self.lookInterval
+        guard !job.isRunning, job.state != .failed, case .needsCopy = bridge.bridge.state, obstacle == nil,
+            let endpoint = bridge.site.chosen
         else { return }
-        lookedAt = .now
-        Task {
-            do {
-                let isUnfinished = try await ReloadMark.isUnfinished(at: endpoint)
-                let mayBegin = isUnfinished ? true : try await Self.isEmpty(endpoint)
-                guard mayBegin, work == nil else { return }
-                begin()
-            } catch {
-                logger.debug("cannot see whether this site is empty", metadata: ["error": "\(error)"])
-            }
+        startCheck.startIfDue { [self] in
+            startCheck.postpone(by: timeouts.startCheck)
+            let isUnfinished = try await ReloadMark.isUnfinished(at: endpoint)
+            let mayBegin = isUnfinished ? true : try await Self.isEmpty(endpoint)
+            if mayBegin, !job.isRunning { begin() }
         }
     }
 
@@ -92,31 +116,12 @@ package final class SiteReload: NodeComponent {
     }
 
     package func begin() {
-        status = SiteReloadStatus()
-        status.state = .running
-        status.step = "beginning"
-        work = Task {
-            for attempt in 1...Self.attemptsMax {
-                do {
-                    try await load()
-                    status.state = .finished
-                    status.step = "this site follows the other one"
-                    status.failure = nil
-                    break
-                } catch {
-                    writer?.close()
-                    writer = nil
-                    if Task.isCancelled { return }
-                    status.failure = "\(error)"
-                    logger.error(
-                        "the other site's data could not be loaded: \(error)",
-                        metadata: ["attempt": "\(attempt)"])
-                    history.record("site.reload", "failed: \(error)")
-                    if attempt == Self.attemptsMax { status.state = .failed }
-                    do { try await Task.sleep(for: .seconds(min(30, 1 << attempt))) } catch { return }
-                }
-            }
-            work = nil
+        (writer, orphanDirectory, job.step) = (nil, nil, "beginning")
+        job.reset()
+        job.start(attemptsMax: Self.attemptsMax, load) { [self] error in
+            let attempt = job.consecutiveFailures
+            logger.error("the other site's data could not be loaded: \(error)", metadata: ["attempt": "\(attempt)"])
+            history.record("site.reload", "failed: \(error)")
         }
     }
 
@@ -129,59 +134,59 @@ package final class SiteReload: NodeComponent {
         history.record("site.reload", "the data of \(other.id)'s site replaces this site's")
         logger.notice("loading the other site's data", metadata: ["from": "\(other.id)"])
         let exported = try await awaitExport()
-        status.step = "closing this site"
+        job.step = "fencing this site"
         bridge.handle(.reload(reason: "the data of \(other.id)'s site is being loaded"))
-        let cluster = try await awaitCluster()
-        try await cluster.close()
-        status.step = "looking for writes that only this site has"
-        if let orphans = try await exportOrphans(of: cluster, unless: exported) { status.orphans = orphans.directory }
-        try await awaitLeader()
-        if self.cluster.divergedAt != nil {
+        let target = try await awaitCluster()
+        try await target.fence()
+        job.step = "looking for writes that only this site has"
+        if let orphans = try await exportOrphans(of: target, unless: exported) { orphanDirectory = orphans.directory }
+        // A node that has just started does not know the leader yet.
+        try await clock.wait(upTo: timeouts.leader, pollingEvery: timeouts.poll) { cluster.leaderMember != nil }
+        if cluster.divergedAt != nil {
             try await bridge.awaitLeaderReport()
-            let held = cluster.isNew ? GTIDPosition() : try await bridge.look(at: cluster.endpoint).binlogPosition
+            let held = target.isNew ? GTIDPosition() : try await bridge.look(at: target.endpoint).binlogPosition
             try bridge.exportDivergedLog(unlessIn: held)
         }
-        if self.cluster.isLeftBehind || self.cluster.divergedAt != nil { try await bridge.consensus.restartLog() }
-        try await cluster.begin(above: lastOwnSequence(cluster))
-        try await setGalera(cluster.identity(accepting: nil), waits: true)
-        let position = try await fetch(from: other, into: cluster)
-        status.step = "waiting for the log"
+        if cluster.isLeftBehind || cluster.divergedAt != nil { try await bridge.consensus.restartLog() }
+        try await target.begin(above: lastOwnSequence(target))
+        try await setGalera(target.identity(accepting: nil), waits: true)
+        let position = try await fetch(from: other, into: target)
+        job.step = "waiting for the log"
         try await awaitLog(position)
-        status.step = "finishing"
+        job.step = "finishing"
         // Accept the reload's own writes before replication starts, so that they do not count as orphans.
-        let last = try await cluster.lastWrite()
-        try await setGalera(cluster.identity(accepting: last), waits: true)
-        try await cluster.finish(at: position, domains: bridge.domains, with: last)
+        let last = try await target.lastWrite()
+        try await setGalera(target.identity(accepting: last), waits: true)
+        try await target.finish(at: position, domains: bridge.domains, with: last)
         // The reload has replaced whatever external sources had written to this site.
         bridge.site.memory.foreignBaseline = nil
         bridge.retry()
         logger.notice("the other site's data is loaded", metadata: ["position": "\(position)"])
         history.record("site.reload", "finished, at \(position)")
+        job.step = "this site follows the other one"
     }
 
     /// Waits until all nodes are ready, for example after a restart or a state transfer.
     private func awaitCluster() async throws -> SiteCluster {
         while true {
             do { return try await SiteCluster.find(configuration, bridge) } catch let error as ControlError {
-                status.step = "waiting: \(error)"
-                try await Task.sleep(for: .seconds(1))
+                job.step = "waiting: \(error)"
+                try await clock.sleep(for: timeouts.nodePoll)
             }
         }
     }
 
     /// The log's last sequence number in this cluster's GTID domain. New transactions must come after it.
-    private func lastOwnSequence(_ cluster: SiteCluster) async throws -> UInt64 {
-        try await bridge.position(through: self.cluster.last)[cluster.domain]?.sequence ?? 0
+    private func lastOwnSequence(_ target: SiteCluster) async throws -> UInt64 {
+        try await bridge.position(through: cluster.last)[target.domain]?.sequence ?? 0
     }
 
     /// Waits for the automatic export of a diverged site's orphans; nil if the site has not diverged.
     private func awaitExport() async throws -> OrphanExport? {
-        let deadline = ContinuousClock.now + .seconds(60)
-        while case .diverged = bridge.bridge.state, bridge.orphans == nil,
-            ContinuousClock.now < deadline
-        {
-            status.step = "exporting the writes that only this site has"
-            try await Task.sleep(for: .milliseconds(100))
+        try await clock.wait(upTo: timeouts.export, pollingEvery: timeouts.poll) {
+            guard case .diverged = bridge.bridge.state, bridge.orphans == nil else { return true }
+            job.step = "exporting the writes that only this site has"
+            return false
         }
         guard case .diverged = bridge.bridge.state else { return nil }
         // An administrator may have written more since the first export.
@@ -189,18 +194,10 @@ package final class SiteReload: NodeComponent {
         return bridge.orphans
     }
 
-    /// A node that has just started does not know it yet.
-    private func awaitLeader() async throws {
-        let deadline = ContinuousClock.now + .seconds(15)
-        while cluster.leaderMember == nil, ContinuousClock.now < deadline {
-            try await Task.sleep(for: .milliseconds(100))
-        }
-    }
-
-    private func exportOrphans(of cluster: SiteCluster, unless exported: OrphanExport?) async throws -> OrphanExport? {
-        let endpoint = bridge.site.chosen ?? cluster.endpoint
+    private func exportOrphans(of target: SiteCluster, unless exported: OrphanExport?) async throws -> OrphanExport? {
+        let endpoint = bridge.site.chosen ?? target.endpoint
         guard try await !ReloadMark.isUnfinished(at: endpoint) else { return nil }
-        if cluster.isNew {
+        if target.isNew {
             // A new cluster may have restarted its GTID sequence, so its GTIDs cannot be compared with the log.
             return try await Self.isEmpty(endpoint) ? nil : bridge.exportOrphans(from: endpoint, wasSetBack: true)
         }
@@ -223,9 +220,9 @@ package final class SiteReload: NodeComponent {
     }
 
     /// Fences a cluster with a new UUID, and exports all that it wrote itself.
-    package func exportOwnWrites(of cluster: SiteCluster) async throws {
-        try await cluster.close()
-        let export = try await bridge.exportOrphans(from: cluster.endpoint, wasSetBack: true)
+    package func exportOwnWrites(of target: SiteCluster) async throws {
+        try await target.fence()
+        let export = try await bridge.exportOrphans(from: target.endpoint, wasSetBack: true)
         history.record("bridge.retry", "the writes of the new cluster are exported to \(export.directory)")
     }
 
@@ -247,7 +244,7 @@ package final class SiteReload: NodeComponent {
             if position.gtids.allSatisfy({ !bridge.domains.contains($0.domain) || logged.covers($0) }) {
                 return
             }
-            try await Task.sleep(for: .milliseconds(100))
+            try await clock.sleep(for: timeouts.poll)
         }
     }
 
@@ -262,13 +259,13 @@ package final class SiteReload: NodeComponent {
             throw AgentError(
                 "\(taken.id) stands beside the same Galera cluster (\(galera.stateID)); correct [[galera.endpoint]]")
         }
-        let step = status.step
+        let step = job.step
         while let obstacle = try await announce(galera) {
             guard waits else { throw AgentError(obstacle) }
-            status.step = "waiting for the leader: \(obstacle)"
-            try await Task.sleep(for: .milliseconds(300))
+            job.step = "waiting for the leader: \(obstacle)"
+            try await clock.sleep(for: timeouts.reconnect)
         }
-        status.step = step
+        job.step = step
         bridge.site.expected = galera
     }
 
@@ -284,52 +281,40 @@ package final class SiteReload: NodeComponent {
         case .success: return "the leader has changed"
         case .failure(let error): return "\(error)"
         }
-        let deadline = ContinuousClock.now + .seconds(30)
-        while cluster.membership[identity.number]?.galera != galera {
-            guard ContinuousClock.now < deadline else { return "the new membership has not arrived" }
-            try await Task.sleep(for: .milliseconds(20))
+        let hasArrived = try await clock.wait(upTo: timeouts.membership) {
+            cluster.membership[identity.number]?.galera == galera
         }
-        return nil
+        return hasArrived ? nil : "the new membership has not arrived"
     }
 
     // MARK: Receiving the copy
 
     /// Receives and writes the copy, reconnecting after each outage. Returns its GTID position.
-    private func fetch(from other: Member, into cluster: SiteCluster) async throws -> GTIDPosition {
+    private func fetch(from other: Member, into target: SiteCluster) async throws -> GTIDPosition {
         let writer = try await BlockingThread.run("site-copy") {
-            [login = cluster.login, nodes = cluster.nodes] in
+            [login = target.login, nodes = target.nodes] in
             try SiteCopyWriter(to: login, of: nodes)
         }
         self.writer = writer
         defer { writer.close() }
-        let intake = SiteCopyIntake(writer)
         let id = UUID().uuidString
-        status.step = "copying"
-        while !intake.isComplete {
+        job.step = "copying"
+        while !writer.progress.isComplete {
             try Task.checkCancellation()
             let reader = CopyChannelReader()
-            let request = try SiteCopyRequest(id: id, offset: intake.receivedBytes).message()
+            let request = try SiteCopyRequest(id: id, offset: writer.progress.receivedBytes).message()
             if let channel = await send(request, to: other, answeredTo: reader) {
                 defer { channel.close(promise: nil) }
-                status.step = "copying"
-                let progress = Task { [weak self] in
-                    while !Task.isCancelled {
-                        self?.show(intake)
-                        do { try await Task.sleep(for: .milliseconds(300)) } catch { return }
-                    }
-                }
-                defer { progress.cancel() }
+                job.step = "copying"
                 try await withTaskCancellationHandler {
-                    try await BlockingThread.run("site-copy") { try intake.take(from: reader) }
+                    try await BlockingThread.run("site-copy") { try writer.receive(from: reader) }
                 } onCancel: {
                     channel.close(promise: nil)
                 }
             }
-            show(intake)
-            if !intake.isComplete { try await Task.sleep(for: .milliseconds(300)) }
+            if !writer.progress.isComplete { try await clock.sleep(for: timeouts.reconnect) }
         }
-        status.leftOut = writer.leftOut
-        guard let beginning = intake.beginning else { throw AgentError("the copy had no beginning") }
+        guard let beginning = writer.progress.header else { throw AgentError("the copy has no header") }
         return beginning.position.position
     }
 
@@ -343,15 +328,18 @@ package final class SiteReload: NodeComponent {
             channel.writeAndFlush(ByteBuffer(bytes: request), promise: nil)
             return channel
         } catch {
-            status.step = "waiting for the line"
-            logger.debug("the copy waits for the line", metadata: ["error": "\(error)"])
+            job.step = "waiting for the link"
+            logger.debug("the copy waits for the link", metadata: ["error": "\(error)"])
             return nil
         }
     }
 
-    private func show(_ intake: SiteCopyIntake) {
-        status.copiedBytes = intake.writtenBytes
-        status.receivedBytes = intake.receivedBytes
-        status.totalBytes = intake.beginning?.bytes ?? 0
+    private static func isEmpty(_ endpoint: SiteEndpoint) async throws(SQLError) -> Bool {
+        try await endpoint.control.query(
+            """
+            SELECT COUNT(*) FROM information_schema.TABLES WHERE TABLE_SCHEMA NOT IN \
+            ('mysql', 'sys', 'information_schema', 'performance_schema')
+            """
+        ).scalar == "0"
     }
 }

@@ -2,6 +2,7 @@ import APIModel
 import ClusterCore
 import DataTransfer
 import Foundation
+import Jobs
 import Logging
 import MariaDBClient
 import Platform
@@ -16,46 +17,32 @@ import Verification
 @NodeLoop
 package final class BridgeVerification: RowComparison, NodeComponent {
     package let environment: NodeEnvironment
-    unowned let bridge: BridgeDriver
+    private unowned let bridge: BridgeDriver
     /// Answers the primary site's requests while this site is a standby.
-    package let fed: FedSiteRows
-    package var status = VerificationStatus()
-    private var work: Task<Void, Never>?
-    private var rows = 1_000
+    package let fed: StandbyVerification
+    package let verifier: Verifier
     /// Whether this comparison has logged the DDL statement of ``SiteMarks``.
     private var hasSentMarksTable = false
 
-    /// Old versions of rows are kept for so long at most. Then both sites are looked at anew.
+    /// How long a pair of snapshots is used before it is renewed. A snapshot keeps InnoDB from purging old row versions.
     private static let roundMax = Duration.seconds(20)
     private static let statementTarget = Duration.milliseconds(200)
     private static let attemptsMax = 5
-    private static let keysMax = 100
-    static let listedMax = 50
-    private static let partRows = 300
-    /// More than in a part, for rows that only the other site has. An answer must fit into a frame.
-    nonisolated static let rowsListedMax = 700
+    private static let failuresPerTableMax = 3
+    private static let retryDelay = Duration.seconds(1)
+    private static let captureMax = Duration.seconds(5)
+    private static let capturePoll = Duration.milliseconds(5)
 
     package init(_ environment: NodeEnvironment, _ bridge: BridgeDriver) {
         self.environment = environment
         self.bridge = bridge
-        fed = FedSiteRows(bridge)
+        fed = StandbyVerification(bridge, clock: environment.clock)
+        verifier = Verifier(jobs: environment.jobs, clock: environment.clock)
     }
-
-    package func heard(_ other: VerificationStatus?) { if let other, work == nil { status = other } }
 
     package func stop() {
-        work?.cancel()
+        verifier.job.cancel()
         fed.close()
-    }
-
-    /// Ends the comparison under way.
-    package func cancel() -> VerificationStatus {
-        guard let running = work else { return status }
-        running.cancel()
-        work = nil
-        status.table = nil
-        status.failure = "the comparison was stopped on request"
-        return status
     }
 
     package func begin(_ request: VerificationRequest) throws(AdministrationError) -> VerificationStatus {
@@ -68,38 +55,23 @@ package final class BridgeVerification: RowComparison, NodeComponent {
         guard case .sourcing(.running, _) = bridge.bridge.state, !cluster.otherSites.isEmpty else {
             throw .unavailable(reason: "the bridge does not run; see `wolfscale status`", retryAfterSeconds: 5)
         }
-        let previous = work
-        previous?.cancel()
-        let fresh = VerificationStatus(
-            table: "", finishedAt: status.finishedAt, completeAt: status.completeAt, differedAt: status.differedAt)
-        status = fresh
-        work = Task {
-            // It lets go of the other site first.
-            await previous?.value
-            status = fresh
+        verifier.start { [self] in
             hasSentMarksTable = false
-            do {
-                for other in cluster.otherSites {
-                    status.tables = 0
-                    let differing = try await compareDefinitions(only: request.table, with: other)
-                    try await compareAll(only: request.table, except: differing, with: other)
-                }
-                try Task.checkCancellation()
-                status.finish(at: Date(), isComplete: request.table == nil)
-                let count = Set(status.differences.map(\.table)).count
-                let text =
-                    "compared the rows of both sites: \(count) of \(status.tables) tables differ, "
-                    + "and \(status.definitions?.count ?? 0) definitions"
-                environment.logger.log(level: status.differs ? .error : .notice, "\(text)")
-                history.record("verification", text)
-            } catch {
-                guard !Task.isCancelled else { return }
-                status.failure = "\(error)"
-                environment.logger.warning(
-                    "cannot compare the rows of the two sites: \(error). Run `wolfscale verify` again")
+            for other in cluster.otherSites {
+                verifier.status.tables = 0
+                let differing = try await compareDefinitions(only: request.table, with: other)
+                try await compareAll(only: request.table, except: differing, with: other)
             }
-            status.table = nil
-            work = nil
+            try Task.checkCancellation()
+            verifier.status.finish(at: clock.date, isComplete: request.table == nil)
+            let count = Set(status.differences.map(\.table)).count
+            let text =
+                "compared the rows of both sites: \(count) of \(status.tables) tables differ, "
+                + "and \(status.definitions?.count ?? 0) definitions"
+            logger.log(level: status.differs ? .error : .notice, "\(text)")
+            history.record("verification", text)
+        } onFailure: { [logger] error in
+            logger.warning("cannot compare the rows of the two sites: \(error). Run `wolfscale verify` again")
         }
         return status
     }
@@ -107,20 +79,20 @@ package final class BridgeVerification: RowComparison, NodeComponent {
     // MARK: Aligning the snapshots
 
     /// Opens snapshots of the same transaction at both sites, with retries, and returns this site's.
-    func align(with other: Member) async throws -> RowSnapshot {
+    private func align(with other: Member) async throws -> RowSnapshot {
         var reason = ""
         for attempt in 0..<Self.attemptsMax {
-            if attempt > 0 { try await Task.sleep(for: .seconds(1)) }
-            do { return try await lookAtBoth(other) } catch {
+            if attempt > 0 { try await clock.sleep(for: Self.retryDelay) }
+            do { return try await openSnapshots(other) } catch {
                 try Task.checkCancellation()
                 reason = "\(error)"
-                environment.logger.debug("the sites cannot be compared yet", metadata: ["reason": "\(reason)"])
+                logger.debug("the sites cannot be compared yet", metadata: ["reason": "\(reason)"])
             }
         }
-        throw AgentError("the two sites did not come to the same transaction in time: \(reason)")
+        throw AgentError("the two sites did not reach the same transaction in time: \(reason)")
     }
 
-    private func lookAtBoth(_ other: Member) async throws -> RowSnapshot {
+    private func openSnapshots(_ other: Member) async throws -> RowSnapshot {
         guard case .sourcing(.running(let id), _) = bridge.bridge.state, let domain = bridge.identity?.domain else {
             throw AgentError("this site does not send its transactions now (it is \(bridge.bridge.state.name))")
         }
@@ -133,7 +105,7 @@ package final class BridgeVerification: RowComparison, NodeComponent {
         let snapshot = try await RowSnapshot(bridge.login(to: endpoint))
         do {
             guard let last = snapshot.position[domain] else {
-                throw AgentError("\(endpoint.name) does not say at which transaction its binary log stands")
+                throw AgentError("\(endpoint.name) does not report its binlog position")
             }
             _ = try await ask(.look(through: try await entry(of: last), gtid: "\(last)"), other)
             return snapshot
@@ -145,11 +117,9 @@ package final class BridgeVerification: RowComparison, NodeComponent {
 
     /// Waits until the log has the transaction.
     private func entry(of gtid: GTID) async throws -> LSN {
-        let deadline = ContinuousClock.now + .seconds(5)
-        while ContinuousClock.now < deadline {
-            if let lsn = bridge.capture.recent.lsn(of: gtid) { return lsn }
-            try await Task.sleep(for: .milliseconds(5))
-        }
+        var lsn: LSN? { bridge.capture.recent.lsn(of: gtid) }
+        try await clock.wait(upTo: Self.captureMax, pollingEvery: Self.capturePoll) { lsn != nil }
+        if let lsn { return lsn }
         throw AgentError("transaction \(gtid) of this site did not arrive in the log within 5 seconds")
     }
 
@@ -162,18 +132,17 @@ package final class BridgeVerification: RowComparison, NodeComponent {
     }
 
     /// The other site will not answer this request, for example because it runs an earlier release.
-    struct Refusal: Error, CustomStringConvertible { var description: String }
+    private struct RequestRefused: Error, CustomStringConvertible { var description: String }
 
-    func ask(_ request: SiteRequest, _ other: Member, within limit: Duration = .seconds(15)) async throws
+    private func ask(_ request: SiteRequest, _ other: Member, within limit: Duration = .seconds(15)) async throws
         -> [TableCheck]
     {
-        let message = PeerRequest.site(id: environment.identity.nodeID, request)
-        let client = peers.client
-        switch try await client.ask(message, other.address, within: limit).get() {
+        let message = PeerRequest.site(id: identity.nodeID, request)
+        switch try await peers.client.ask(message, other.address, within: limit).get() {
         case .checks(let checks): return checks
         case .done: return []
         case .tryLater(let reason): throw AgentError("\(other.id) answers: \(reason)")
-        case .refused(let reason): throw Refusal(description: "\(other.id) answers: \(reason)")
+        case .refused(let reason): throw RequestRefused(description: "\(other.id) answers: \(reason)")
         case .welcome, .askLeader, .certificate, .baseline, .accounts, .session, .recovery, .orphans:
             throw AgentError(
                 "cannot read the answer of \(other.id). Install the same release of WolfScale on both sites")
@@ -185,44 +154,50 @@ package final class BridgeVerification: RowComparison, NodeComponent {
     private func compareAll(only: String?, except differing: DifferingTables, with other: Member)
         async throws
     {
-        var tables: [ComparedTable]?
-        var (done, failures) = (0, 0)
-        var after: [String]?
-        while tables.map({ done < $0.count }) ?? true {
-            try Task.checkCancellation()
-            let snapshot = try await align(with: other)
-            do {
-                let plan = if let tables { tables } else { try await find(only, except: differing, snapshot) }
-                tables = plan
-                let end = ContinuousClock.now + Self.roundMax
-                while done < plan.count, ContinuousClock.now < end {
-                    try Task.checkCancellation()
-                    status.table = plan[done].description
-                    after = try await compareNext(plan[done], after, snapshot, other)
-                    failures = 0
-                    if after == nil { (done, status.tables) = (done + 1, status.tables + 1) }
-                }
-            } catch {
-                // Somebody may have altered the table, which ends both snapshots.
-                failures += 1
-                if Task.isCancelled || tables == nil { failures = .max }
-                if failures == 3, let table = tables?[done] {
-                    skip("\(table.description): \(error)")
-                    (done, after, failures) = (done + 1, nil, 0)
-                }
-                if failures > 3 {
-                    await close(snapshot, other)
-                    throw error
-                }
-            }
+        var snapshot = try await align(with: other)
+        let tables: [ComparedTable]
+        do { tables = try await find(only, except: differing, snapshot) } catch {
             await close(snapshot, other)
+            throw error
         }
+        var walk = TableWalk(tables, rows: 1_000, limits: 500...200_000, target: Self.statementTarget)
+        var (failures, renewAt) = (0, clock.now + Self.roundMax)
+        while let table = walk.table, !Task.isCancelled {
+            if clock.now >= renewAt {
+                await close(snapshot, other)
+                snapshot = try await align(with: other)
+                renewAt = clock.now + Self.roundMax
+                continue
+            }
+            verifier.status.table = table.description
+            let comparison = SnapshotRangeComparison(table: table, snapshot: snapshot) { try await self.ask($0, other) }
+            do {
+                let begin = clock.now
+                let range = try await comparison.prefix(walk.rows, of: walk.remainder)
+                if try await comparison.differs(range) {
+                    try await verifier.recordRows(
+                        in: [range], of: table, at: other.id, mayVanish: false, using: comparison)
+                }
+                walk.advance(past: range, took: clock.now - begin)
+                if range.through == nil { verifier.status.tables += 1 }
+                failures = 0
+            } catch {
+                // A DDL statement on the table ends both snapshots, so retry with new ones.
+                (failures, renewAt) = (failures + 1, .zero)
+                guard failures == Self.failuresPerTableMax, !Task.isCancelled else { continue }
+                verifier.skip("\(table.description): \(error)")
+                walk.nextTable()
+                failures = 0
+            }
+        }
+        await close(snapshot, other)
+        try Task.checkCancellation()
     }
 
-    func close(_ snapshot: RowSnapshot, _ other: Member) async {
+    private func close(_ snapshot: RowSnapshot, _ other: Member) async {
         snapshot.close()
         do { _ = try await ask(.close, other) } catch {
-            environment.logger.debug("the other site closes its snapshot later", metadata: ["reason": "\(error)"])
+            logger.debug("the other site closes its snapshot later", metadata: ["reason": "\(error)"])
         }
     }
 
@@ -233,77 +208,109 @@ package final class BridgeVerification: RowComparison, NodeComponent {
             try ComparedTable.find(only: only, session)
         }
         if let only, found.tables.isEmpty, !status.differs {
-            throw AgentError(found.skipped.first ?? "there is no table \(only); write SCHEMA.TABLE")
+            throw Verifier.noTable(only, reason: found.skipped.first)
         }
         if let (table, reason) = found.unreadable.first {
             throw AgentError("\(table) cannot be read at this site: \(reason)")
         }
-        for text in found.skipped { skip(text) }
-        for table in found.tables where !differing.allows(table) {
-            skip("the rows of \(table.description), because its definition differs")
-        }
-        return found.tables.filter(differing.allows)
+        return verifier.comparableTables(in: found, except: differing)
+    }
+}
+
+/// Compares ranges of a table between the aligned snapshots of the primary site and a standby site.
+@NodeLoop
+private struct SnapshotRangeComparison: RangeComparison {
+    let table: ComparedTable
+    let snapshot: RowSnapshot
+    let askStandby: @NodeLoop (SiteRequest) async throws -> [TableCheck]
+    /// A request to the standby site holds one range.
+    let partsPerRound = 1
+
+    func prefix(_ rows: Int, of range: ComparedTable.Range) async throws -> ComparedTable.Range {
+        try await snapshot.read { session throws(SQLError) in try table.prefix(rows, of: range, session) }
     }
 
-    /// - Returns: the last key that was compared; nil at the table's end.
-    private func compareNext(
-        _ table: ComparedTable, _ after: [String]?, _ snapshot: RowSnapshot, _ other: Member
-    ) async throws -> [String]? {
-        let begun = ContinuousClock.now
-        let range = try await next(rows, of: table, ComparedTable.Range(after: after), snapshot)
-        if try await differs(table, range, snapshot, other) { try await name(range, of: table, snapshot, other) }
-        rows = ContinuousClock.now - begun < Self.statementTarget ? min(rows * 2, 200_000) : max(500, rows / 2)
-        return range.through
-    }
-
-    /// The first `count` rows of the range. Its end stays where fewer are left.
-    private func next(
-        _ count: Int, of table: ComparedTable, _ range: ComparedTable.Range, _ snapshot: RowSnapshot
-    ) async throws -> ComparedTable.Range {
-        let end = try await snapshot.read { session throws(SQLError) in
-            try session.query(table.boundary(of: range, rows: count)).rows.first?.compactMap { $0 }
-        }
-        return ComparedTable.Range(after: range.after, through: end ?? range.through)
-    }
-
-    private func differs(
-        _ table: ComparedTable, _ range: ComparedTable.Range, _ snapshot: RowSnapshot, _ other: Member
-    ) async throws -> Bool {
-        async let theirs = ask(.sum(table, range), other)
-        let mine = try await snapshot.read { session throws(SQLError) in
-            try session.query(table.sum(of: range)).rows.map(TableCheck.init)
-        }
+    func differs(_ range: ComparedTable.Range) async throws -> Bool {
+        async let theirs = askStandby(.sum(table, range))
+        let mine = try await snapshot.checksums(table.sum(of: range))
         return try await theirs != mine
     }
 
-    /// Finds the keys of the rows that differ: first smaller ranges, then their rows.
-    private func name(
-        _ whole: ComparedTable.Range, of table: ComparedTable, _ snapshot: RowSnapshot, _ other: Member
-    ) async throws {
-        var keys: [String] = []
-        var rest = whole
-        while keys.count < Self.keysMax {
-            let part = try await next(Self.partRows, of: table, rest, snapshot)
-            if try await differs(table, part, snapshot, other) {
-                let mine = try await snapshot.read { session throws(SQLError) in
-                    try session.query(table.sums(of: part, rowsMax: Self.rowsListedMax)).rows.map(TableCheck.init)
-                }
-                let theirs = try await ask(.rows(table, part), other)
-                keys += part.keys(found: TableCheck.differing(mine, theirs, max: Self.rowsListedMax))
-            }
-            if part.through == whole.through { break }
-            rest.after = part.through
-        }
-        if let index = status.differences.firstIndex(where: { $0.node == other.id && $0.table == table.description }) {
-            keys = status.differences.remove(at: index).keys + keys
-        }
-        guard status.differences.count < Self.listedMax else { return skip("more tables differ than are listed") }
-        status.differences.append(
-            VerificationStatus.Difference(
-                node: other.id, table: table.description, keys: Array(keys.prefix(Self.keysMax))))
+    func firstPart(of range: ComparedTable.Range) async throws -> ComparedTable.Range {
+        try await prefix(StandbyVerification.partRows, of: range)
     }
 
-    func skip(_ text: String) {
-        if !status.skipped.contains(text), status.skipped.count < Self.listedMax { status.skipped.append(text) }
+    func differing(among parts: [ComparedTable.Range]) async throws -> [ComparedTable.Range]? {
+        try await differs(parts[0]) ? parts : []
+    }
+
+    func differingRows(in parts: [ComparedTable.Range]) async throws -> [String]? {
+        let limit = StandbyVerification.rowsListedMax
+        let mine = try await snapshot.checksums(table.sums(of: parts[0], rowsMax: limit))
+        return TableCheck.differing(mine, try await askStandby(.rows(table, parts[0])), max: limit)
+    }
+}
+
+/// The comparison of the sites' schema and account definitions.
+extension BridgeVerification {
+    private static let passesMax = 3
+    private nonisolated static let definitionsTimeout = Duration.seconds(75)
+
+    /// Compares the definitions and records the differences. Returns the tables whose rows cannot be compared.
+    private func compareDefinitions(only: String?, with other: Member) async throws -> DifferingTables {
+        let name = only.flatMap { TableRange.Name($0) }
+        if let only, name == nil { throw Verifier.noTable(only) }
+        verifier.status.table = "definitions"
+        let findings: SiteDefinitionComparison.Findings
+        do { findings = try await persistentFindings(only: name, with: other) } catch let refusal as RequestRefused {
+            verifier.skip("accounts and definitions, because \(refusal)")
+            return DifferingTables()
+        }
+        verifier.record(findings.differences.map { $0.reported(at: other.id, reference: "the primary site") })
+        let owners = [
+            (other.id, findings.kept.filter { $0.leader == nil }),
+            (identity.nodeID, findings.kept.filter { $0.member == nil }),
+        ]
+        for (id, kept) in owners where !kept.isEmpty {
+            let names = kept.prefix(Verifier.listedMax).map(\.name) + (kept.count > Verifier.listedMax ? ["…"] : [])
+            verifier.skip("what only \(id) has, and kept when it was loaded: \(names.joined(separator: ", "))")
+        }
+        return DifferingTables(names: Set(findings.differences.map(\.object)))
+    }
+
+    /// Definitions are not part of a snapshot, and a DDL statement may be in flight. So the standby site catches up before each
+    /// pass, and only differences that every pass finds count.
+    private func persistentFindings(
+        only: TableRange.Name?, with other: Member
+    ) async throws -> SiteDefinitionComparison.Findings {
+        var lasting = SiteDefinitionComparison.Findings()
+        var (passes, failures) = (0, 0)
+        while passes == 0 || passes < Self.passesMax && !lasting.differences.isEmpty {
+            await close(try await align(with: other), other)
+            do {
+                var found = try await pass(only: only, with: other)
+                let before = Set(lasting.differences)
+                if passes > 0 { found.differences.removeAll { !before.contains($0) } }
+                lasting = found
+                passes += 1
+            } catch {
+                // A DDL statement can abort a query, or drop a sequence that it names.
+                failures += 1
+                if error is RequestRefused || Task.isCancelled || failures == Self.passesMax { throw error }
+            }
+        }
+        return lasting
+    }
+
+    private func pass(only: TableRange.Name?, with other: Member) async throws -> SiteDefinitionComparison.Findings {
+        guard case .sourcing(.running(let id), _) = bridge.bridge.state else {
+            throw AgentError("this site does not send its transactions now (it is \(bridge.bridge.state.name))")
+        }
+        let primary = SiteDefinitionReader(bridge.login(to: bridge.site[id]))
+        defer { primary.close() }
+        let comparison = SiteDefinitionComparison(primary: primary) { [self] request in
+            try await ask(request, other, within: Self.definitionsTimeout)
+        }
+        return try await comparison.run(only: only)
     }
 }

@@ -1,10 +1,12 @@
 import DataTransfer
+import MariaDBClient
+import Platform
 import Replication
 import Verification
 
 /// One pass over the definitions and accounts of two sites. Only those whose checksums differ cross the link.
 struct SiteDefinitionComparison: Sendable {
-    let primary: SiteDefinitions
+    let primary: SiteDefinitionReader
     /// Sends a request to the standby site.
     let askStandby: @Sendable (SiteRequest) async throws -> [TableCheck]
 
@@ -28,7 +30,7 @@ struct SiteDefinitionComparison: Sendable {
             scopes = [.accounts(except: (agents.primary + agents.standby).map(\.item)), .routines, .databases]
             ranges = try await primary.tableRanges(size: Self.tablesPerRange)
         }
-        var listed = Listed()
+        var listed = FetchedDefinitions()
         for scope in scopes + ranges.map({ .tables($0) }) { try await list(scope, into: &listed) }
         // Reading a sequence fails at a site that lacks it.
         let differing = DifferingTables(names: Set(listed.differences.map(\.object)))
@@ -60,15 +62,15 @@ struct SiteDefinitionComparison: Sendable {
     private static func isServerOwned(_ difference: ServerDefinitions.Difference) -> Bool {
         let object = difference.object
         let name = object.drop { $0 != " " }.dropFirst()
-        if object.hasPrefix("database ") { return ServerOwned.isDatabase(String(name)) }
+        if object.hasPrefix("database ") { return BuiltInObjects.isDatabase(String(name)) }
         guard object.hasPrefix("account "), let at = name.lastIndex(of: "@") else {
-            return ServerOwned.isDatabase(String(difference.schema))
+            return BuiltInObjects.isDatabase(String(difference.schema))
         }
-        return ServerOwned.isLocalAccount(user: String(name[..<at]), host: String(name[at...].dropFirst()))
+        return BuiltInObjects.isLocalAccount(user: String(name[..<at]), host: String(name[at...].dropFirst()))
     }
 
     /// The definitions of all buckets that differ.
-    private struct Listed {
+    private struct FetchedDefinitions {
         var primary: [TableCheck] = []
         var standby: [TableCheck] = []
 
@@ -77,34 +79,60 @@ struct SiteDefinitionComparison: Sendable {
         }
     }
 
-    private func list(_ scope: DefinitionScope, into listed: inout Listed) async throws {
+    private func list(_ scope: DefinitionScope, into listed: inout FetchedDefinitions) async throws {
         try Task.checkCancellation()
         let sums = try await both(.definitionSums(scope))
-        for buckets in Self.batches(of: Set(sums.primary).symmetricDifference(sums.standby)) {
+        let differing = Set(sums.primary).symmetricDifference(sums.standby)
+        for buckets in DefinitionScope.batches(of: differing, limit: Self.definitionsPerAnswer) {
             let found = try await both(.definitions(scope, buckets: buckets))
             listed.primary += found.primary
             listed.standby += found.standby
         }
     }
 
-    /// Groups the buckets of these checksums so that each group's definitions fit into one answer.
-    static func batches(of sums: Set<TableCheck>) -> [[Int]] {
-        let sizes = Dictionary(sums.map { (Int($0.item) ?? 0, Int($0.rows) ?? 0) }, uniquingKeysWith: max)
-        var batches: [[Int]] = []
-        var room = 0
-        for (bucket, size) in sizes.sorted(by: { $0.key < $1.key }) {
-            if batches.isEmpty || size > room {
-                batches.append([])
-                room = definitionsPerAnswer
-            }
-            batches[batches.count - 1].append(bucket)
-            room -= size
-        }
-        return batches
-    }
-
     private func both(_ request: SiteRequest) async throws -> (primary: [TableCheck], standby: [TableCheck]) {
         async let standby = askStandby(request)
         return (try await primary.answer(request), try await standby)
+    }
+}
+
+/// Reads the definitions and accounts of one Galera node, as they are now. Both sites of a bridge answer the same requests.
+struct SiteDefinitionReader: Sendable {
+    private let runner: SQLRunner
+    private let agentUser: String
+
+    init(_ login: SQLConfiguration) {
+        var login = login
+        login.initStatements.append(SessionDefaults.statement)
+        runner = SQLRunner(login, deadline: .seconds(60), name: "definitions")
+        agentUser = login.user
+    }
+
+    func close() { runner.close() }
+
+    func answer(_ request: SiteRequest) async throws -> [TableCheck] {
+        switch request {
+        case .definitionSums(let scope): return try await checks(scope.bucketChecksums)
+        case .definitions(let scope, let buckets): return try await checks(scope.list(buckets))
+        case .agentUser: return [TableCheck(name: agentUser)]
+        case .keptAccounts:
+            let names = try await runner.run { session throws(SQLError) in try PreservedAccounts.read(session) }
+            return names.map { TableCheck(name: $0) }
+        case .hold, .look, .sum, .rows, .close: throw AgentError("this request does not concern definitions")
+        }
+    }
+
+    /// Ranges that together cover all table names, including those that only the other site has.
+    func tableRanges(size: Int) async throws(SQLError) -> [TableRange] {
+        let names = try await runner.run { session throws(SQLError) in try TableRange.names(session) }
+        return TableRange.parts(of: names, size: size)
+    }
+
+    func sequences(in range: TableRange) async throws(SQLError) -> [TableRange.Name] {
+        try await runner.run { session throws(SQLError) in try range.sequences(session) }
+    }
+
+    private func checks(_ query: String) async throws(SQLError) -> [TableCheck] {
+        try await runner.query(query).rows.map { TableCheck($0) }
     }
 }

@@ -13,6 +13,7 @@ import Proxy
 import Reconciler
 import ReplicatedLog
 import Replication
+import Verification
 import WANLink
 
 /// A member's own database, and everything that is done with it.

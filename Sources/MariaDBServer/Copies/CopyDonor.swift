@@ -2,8 +2,10 @@ import ClusterCore
 import DataTransfer
 import Foundation
 import Glibc
+import MariaDBClient
 import Platform
 import Probes
+import ReplicatedLog
 import Synchronization
 
 /// Sends a copy of the running local database to another member, with `mariadb-backup`.
@@ -46,17 +48,17 @@ package final class CopyDonor: Sendable {
         var cancelled: String?
     }
 
-    private let line: Descriptor
+    private let socket: Descriptor
     private let state = Mutex(State())
     /// A copy runs at a lower CPU priority than anything that serves clients.
     private static let niceness: CInt = 10
 
     /// - Parameter socket: The connection to the receiver. The donor closes it when the copy ends.
-    package init(over line: Descriptor) { self.line = line }
+    package init(over socket: Descriptor) { self.socket = socket }
 
     /// Blocks until the receiver's request has arrived.
     package func request() throws -> CopyRequest {
-        guard case .request(let request) = try CopyReader(line).next() else {
+        guard case .request(let request) = try CopyCodec.read(from: socket) else {
             throw CopyError("a member asks for a copy in a way that this release cannot read")
         }
         return request
@@ -74,28 +76,16 @@ package final class CopyDonor: Sendable {
     ///   is thrown.
     func send(_ source: Source, as request: CopyRequest, acceptsChanges: Bool = false) throws {
         setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, Self.niceness)
-        defer { line.close() }
+        defer { socket.close() }
         do {
             let size = DirectorySize.bytes(of: source.dataDirectory)
-            try say(.begin(CopyBeginning(dataBytes: size, version: source.version)))
+            try write(.begin(CopyBeginning(dataBytes: size, version: source.version)))
             let log = source.workDirectory + "/copy.log"
             unlink(log)
             let before = TableFiles(in: source.dataDirectory)
-            let output = try source.isSpooled ? Spool.file(in: source.workDirectory, bytes: size) : Spool.pipe()
-            defer { output.reader.close() }
-            let child = try start(source, log: log, output: output.writer)
-            output.writer.close()
-            var pace = Pace(bytesPerSecondMax: request.bytesPerSecondMax)
-            do {
-                while let piece = try output.next(child) { pace.wait(after: try say(.data(piece))) }
-            } catch {
-                kill(child, SIGKILL)
-                _ = output.status(child)
-                throw error
-            }
-            let status = output.status(child)
-            state.withLock { $0.child = nil }
-            guard status == 0 else { throw CopyError("mariadb-backup failed: \(Self.lastError(log))") }
+            var limiter = BandwidthLimiter(bytesPerSecondMax: request.bytesPerSecondMax)
+            let status = try runBackup(source, dataBytes: size, log: log) { limiter.wait(after: try write(.data($0))) }
+            guard status == 0 else { throw CopyError("mariadb-backup failed: \(ChildProcess.lastError(in: log))") }
             if let reason = state.withLock({ $0.cancelled }) { throw CopyError(reason) }
             let after = TableFiles(in: source.dataDirectory)
             guard acceptsChanges || after.outsideInnoDB == before.outsideInnoDB else { throw Self.tablesChanged }
@@ -103,15 +93,15 @@ package final class CopyDonor: Sendable {
             let isShort = withoutData.reduce(0) { $0 + $1.utf8.count } < Self.listBytesMax
             let position = try source.binlog?.position(reportedIn: log)
             let tables = UpgradeMark.read(in: source.dataDirectory)
-            try say(
+            try write(
                 .end(
                     CopyEnd(
                         wasPrimary: source.isPrimary, withoutData: isShort ? withoutData : nil,
                         tables: tables?.description, binlogPosition: position?.description)))
         } catch {
             let reason = state.withLock { $0.cancelled } ?? "\(error)"
-            // The receiver may be the one that is gone.
-            do { try say(.failed(reason: reason)) } catch { throw CopyError(reason) }
+            // The receiver may have disconnected, so reporting the failure may fail too.
+            _ = try? write(.failed(reason: reason))
             throw CopyError(reason)
         }
     }
@@ -126,10 +116,41 @@ package final class CopyDonor: Sendable {
 
     /// Tells the receiver that there will be no copy.
     package func refuse(_ reason: String) {
-        defer { line.close() }
-        do { try say(.failed(reason: reason)) } catch {
-            // It is gone, and needs no answer.
+        _ = try? write(.failed(reason: reason))
+        socket.close()
+    }
+
+    /// Runs `mariadb-backup`, passes its output to `send`, and returns its exit status.
+    private func runBackup(_ source: Source, dataBytes: UInt64, log: String, _ send: ([UInt8]) throws -> Void) throws
+        -> Int32?
+    {
+        var status: Int32?
+        defer { if let child = state.withLock({ $0.child.take() }), status == nil { ChildProcess.killAndReap(child) } }
+        if source.isSpooled {
+            let free = try DiskSpace(of: source.workDirectory).availableBytes
+            guard free > dataBytes + dataBytes / 10 else {
+                throw CopyError(
+                    "copying a leader needs as much free disk space there as its data takes: \(dataBytes >> 20) MB, and "
+                        + "\(source.workDirectory) has \(free >> 20) MB. Start a follower, or make room")
+            }
+            let spool = try Spool(in: source.workDirectory)
+            let child = try start(source, log: log, output: spool.file)
+            func hasExited() -> Bool {
+                status = ChildProcess.wait(for: child, within: .zero)
+                return status != nil
+            }
+            try spool.follow(chunkBytes: CopyCodec.pieceBytesMax, until: hasExited, send)
+        } else {
+            let (reader, writer) = try Descriptor.pipe()
+            defer { reader.close() }
+            let started = Result { try start(source, log: log, output: writer) }
+            writer.close()
+            let child = try started.get()
+            // Full chunks compress better than the 64 KB that a pipe returns at a time.
+            while case let chunk = try reader.read(exactly: CopyCodec.pieceBytesMax), !chunk.isEmpty { try send(chunk) }
+            status = ChildProcess.wait(for: child)
         }
+        return status
     }
 
     private func start(_ source: Source, log: String, output: Descriptor) throws -> pid_t {
@@ -151,35 +172,53 @@ package final class CopyDonor: Sendable {
 
     /// Sends a message, and returns its size on the wire.
     @discardableResult
-    private func say(_ message: CopyMessage) throws -> Int {
+    private func write(_ message: CopyMessage) throws -> Int {
         let bytes = try CopyCodec.encode(message)
-        try line.write(bytes)
+        try socket.write(bytes)
         return bytes.count
     }
 
-    package static func lastError(_ log: String) -> String {
-        let text = FileManager.default.contents(atPath: log).map { String(decoding: $0.suffix(4_096), as: UTF8.self) }
-        let lines = (text ?? "").split(separator: "\n")
-        // The first error is the cause, if the tool marks it; what follows are consequences.
-        let line =
-            lines.first { $0.contains("[ERROR]") } ?? lines.last { $0.contains("rror") } ?? lines.last
-            ?? "it printed nothing"
-        return "\(line) (see \(log))"
-    }
+    package static func lastError(_ log: String) -> String { ChildProcess.lastError(in: log) }
 }
 
 /// Sleeps as needed to keep the average transfer rate under a limit.
-private struct Pace {
+private struct BandwidthLimiter {
     let bytesPerSecondMax: Int?
-    private let begin = ContinuousClock.now
-    private var sentBytes = 0
-
-    package init(bytesPerSecondMax: Int?) { self.bytesPerSecondMax = bytesPerSecondMax }
+    let begin = ContinuousClock.now
+    var sentBytes = 0
 
     mutating func wait(after bytes: Int) {
         guard let bytesPerSecondMax else { return }
         sentBytes += bytes
         let ahead = Double(sentBytes) / Double(max(1, bytesPerSecondMax)) - (ContinuousClock.now - begin) / .seconds(1)
         if ahead > 0 { usleep(UInt32(min(ahead, 10) * 1_000_000)) }
+    }
+}
+
+/// Finds how far a follower's binary log reached when its copy ended. (I10, I16)
+///
+/// A replica records the position of an XA or DDL statement in a separate commit, which `mariadb-backup` may block. The
+/// copy then holds a statement that its `gtid_slave_pos` lacks, and would apply it twice. The GTID that the tool reports
+/// lags in the same way, but its file and offset do not.
+package struct DonorBinlog: Sendable {
+    let server: SQLConfiguration
+    let log: Log
+
+    /// The GTID position of the binlog offset in `output`, the log file of `mariadb-backup`. Nil if the server cannot
+    /// tell, as when the binlog has an event larger than `max_allowed_packet`. Blocks.
+    func position(reportedIn output: String) throws -> GTIDPosition? {
+        let text = String(
+            decoding: FileManager.default.contents(atPath: output)?.suffix(64 << 10) ?? Data(), as: UTF8.self)
+        guard let place = text.firstMatch(of: /binlog position: filename '([^']+)', position '([0-9]+)'/) else {
+            return nil
+        }
+        var login = server
+        // BINLOG_GTID_POS scans the binlog file from its start, which can be slow.
+        login.readTimeout = .seconds(300)
+        let session = try SQLSession(login)
+        defer { session.close() }
+        let answer = try session.execute("SELECT BINLOG_GTID_POS(?, \(place.2))", [.string(String(place.1))]).scalar
+        // Keep only GTIDs that are in the replicated log: a follower also logs local statements, such as ANALYZE TABLE.
+        return try answer.flatMap { GTIDPosition($0) }.map { GTIDPosition(try $0.gtids.filter(log.contains)) }
     }
 }

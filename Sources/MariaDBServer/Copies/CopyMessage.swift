@@ -1,4 +1,5 @@
 import ClusterCore
+import DataTransfer
 import Foundation
 
 /// The messages between the donor and the receiver of a physical copy.
@@ -34,11 +35,6 @@ package struct CopyBeginning: Codable, Equatable, Sendable {
     package var dataBytes: UInt64
     /// The `@@version` of the donor's server.
     package var version: String
-
-    init(dataBytes: UInt64, version: String) {
-        self.dataBytes = dataBytes
-        self.version = version
-    }
 }
 
 package struct CopyEnd: Codable, Equatable, Sendable {
@@ -51,11 +47,49 @@ package struct CopyEnd: Codable, Equatable, Sendable {
     var tables: String?
     /// The GTID position that a follower's copy holds at least (``DonorBinlog``). Earlier releases do not send it.
     var binlogPosition: String?
+}
 
-    init(wasPrimary: Bool, withoutData: [String]? = nil, tables: String? = nil, binlogPosition: String? = nil) {
-        self.wasPrimary = wasPrimary
-        self.withoutData = withoutData
-        self.tables = tables
-        self.binlogPosition = binlogPosition
+/// Encodes and decodes ``CopyMessage``s. Data is compressed chunk by chunk; the other payloads are JSON or text.
+package enum CopyCodec {
+    private enum FrameKind: UInt8 { case request = 1, begin, data, end, failed }
+
+    /// The largest chunk of data, before compression.
+    static let pieceBytesMax = 1 << 20
+    package static let headerBytes: Int = FrameFormat<FrameKind>.headerBytes
+    private static let format = FrameFormat<FrameKind>(
+        payloadBytesMax: 2 << 20,
+        unreadable:
+            "the other member sends a copy in a form that this release cannot read; run the same release on both")
+
+    static func encode(_ message: CopyMessage) throws -> [UInt8] {
+        switch message {
+        case .request(let request): return format.frame(.request, try JSONEncoder().encode(request))
+        case .begin(let header): return format.frame(.begin, try JSONEncoder().encode(header))
+        case .data(let bytes):
+            precondition(bytes.count <= pieceBytesMax, "a piece of \(bytes.count) bytes")
+            return format.frame(.data, bytes, level: 1)
+        case .end(let end): return format.frame(.end, try JSONEncoder().encode(end))
+        case .failed(let reason): return format.frame(.failed, reason.utf8.prefix(8_192))
+        }
+    }
+
+    /// Reads the next message; nil if the connection has ended.
+    static func read(from source: any ByteSource) throws -> CopyMessage? { try format.read(from: source).map(message) }
+
+    package static func payloadLength(_ header: [UInt8]) throws -> Int { try format.parse(header: header).length }
+    package static func isData(_ header: [UInt8]) -> Bool { header.first == FrameKind.data.rawValue }
+
+    package static func decode(_ header: [UInt8], _ payload: [UInt8]) throws(CopyError) -> CopyMessage {
+        try message(format.parse(header: header).kind, payload)
+    }
+
+    private static func message(_ kind: FrameKind, _ payload: [UInt8]) throws(CopyError) -> CopyMessage {
+        switch kind {
+        case .request: .request(try format.json(payload))
+        case .begin: .begin(try format.json(payload))
+        case .data: .data(try format.decompress(payload, bytesMax: pieceBytesMax))
+        case .end: .end(try format.json(payload))
+        case .failed: .failed(reason: String(decoding: payload, as: UTF8.self))
+        }
     }
 }

@@ -1,12 +1,9 @@
-import CLinux
 import ClusterCore
 import DataTransfer
-import Dispatch
 import Foundation
 import Glibc
 import Platform
 import Probes
-import Synchronization
 
 /// Unpacks a copy that another member sends, and makes a data directory of it.
 package struct CopyReceiver: Sendable {
@@ -34,7 +31,7 @@ package struct CopyReceiver: Sendable {
 
     /// Waits for the donor's first message, with its size and version. Changes nothing on disk.
     package func begin(from source: any ByteSource) throws -> CopyBeginning {
-        switch try CopyReader(source).next() {
+        switch try CopyCodec.read(from: source) {
         case .begin(let beginning)?: return beginning
         case .failed(let reason)?: throw CopyError("the donor cannot give a copy: \(reason)")
         case nil, .request?, .data?, .end?: throw CopyError("the donor ended the connection before the copy began")
@@ -45,13 +42,11 @@ package struct CopyReceiver: Sendable {
     ///
     /// - Parameter progress: Called with the number of bytes unpacked so far.
     /// - Parameter received: Called when the transfer is complete, and only local work remains.
-    package func receive(
-        from source: any ByteSource, progress: (UInt64) -> Void, received: () -> Void = {}
-    ) throws {
+    package func receive(from source: any ByteSource, progress: (UInt64) -> Void, received: () -> Void = {}) throws {
         try DurableFile.remove(directory)
         try DurableFile.makeDirectory(directory)
         unlink(log)
-        let end = try unpack(CopyReader(source), progress)
+        let end = try unpack(source, progress)
         received()
         // `mariadb-backup` has recorded the page size and the encryption plugin in `backup-my.cnf`.
         let own = directory + "/backup-my.cnf"
@@ -67,54 +62,52 @@ package struct CopyReceiver: Sendable {
         try Self.mark(directory, as: end.wasPrimary ? .position(try recordedPosition()) : .inTable(atLeast: logged))
     }
 
-    private func unpack(_ reader: CopyReader, _ progress: (UInt64) -> Void) throws -> CopyEnd {
+    private func unpack(_ source: any ByteSource, _ progress: (UInt64) -> Void) throws -> CopyEnd {
         let (output, input) = try Descriptor.pipe()
+        let started = Result {
+            try ChildProcess.spawn([unpackProgram, "-x", "-C", directory], log: log, input: output)
+        }
+        output.close()
+        let end: CopyEnd
         let child: pid_t
         do {
-            defer { output.close() }
-            child = try ChildProcess.spawn([unpackProgram, "-x", "-C", directory], log: log, input: output)
-        } catch {
-            input.close()
-            throw error
+            defer { input.close() }
+            child = try started.get()
+            do { end = try pass(source, to: input, progress) } catch {
+                ChildProcess.killAndReap(child)
+                throw error
+            }
         }
-        let end: CopyEnd
-        do {
-            end = try pass(reader, to: input, progress)
-        } catch {
-            kill(child, SIGKILL)
-            input.close()
-            _ = ChildProcess.wait(for: child)
-            throw error
-        }
-        input.close()
         guard ChildProcess.wait(for: child) == 0 else {
-            throw CopyError("the copy could not be unpacked: \(CopyDonor.lastError(log))")
+            throw CopyError("the copy could not be unpacked: \(ChildProcess.lastError(in: log))")
         }
         return end
     }
 
-    private func pass(_ reader: CopyReader, to input: Descriptor, _ progress: (UInt64) -> Void) throws -> CopyEnd {
-        let disk = BackgroundSync { try DurableFile.syncFileSystem(of: directory) }
+    private func pass(_ source: any ByteSource, to input: Descriptor, _ progress: (UInt64) -> Void) throws -> CopyEnd {
+        // One sync runs in the background while more data arrives, which bounds the amount of unsynced data.
+        var sync: WorkerThread<Void>?
         var bytes: UInt64 = 0
         var synced: UInt64 = 0
         while true {
-            switch try reader.next() {
+            switch try CopyCodec.read(from: source) {
             case .data(let piece)?:
                 do throws(Descriptor.Failure) { try input.write(piece) } catch {
-                    throw CopyError("the copy could not be unpacked: \(CopyDonor.lastError(log))")
+                    throw CopyError("the copy could not be unpacked: \(ChildProcess.lastError(in: log))")
                 }
                 bytes += UInt64(piece.count)
                 progress(bytes)
                 if bytes - synced > Self.unsyncedBytesMax {
-                    try disk.begin()
+                    try sync?.join()
+                    sync = WorkerThread("copy-sync") { try DurableFile.syncFileSystem(of: directory) }
                     synced = bytes
                 }
             case .end(let end)?:
-                try disk.finish()
+                try sync?.join()
                 return end
             case .failed(let reason)?: throw CopyError("the donor could not finish the copy: \(reason)")
             case nil: throw CopyError("the connection to the donor ended in the middle of the copy")
-            case .request?, .begin?: throw CopyError("the donor sent a message where none may come")
+            case .request?, .begin?: throw CopyError("the donor sent an unexpected message")
             }
         }
     }
@@ -122,7 +115,7 @@ package struct CopyReceiver: Sendable {
     private func run(_ arguments: [String]) throws {
         let child = try ChildProcess.spawn(arguments, log: log)
         guard ChildProcess.wait(for: child) == 0 else {
-            throw CopyError("the copy could not be prepared: \(CopyDonor.lastError(log))")
+            throw CopyError("the copy could not be prepared: \(ChildProcess.lastError(in: log))")
         }
     }
 
@@ -136,12 +129,12 @@ package struct CopyReceiver: Sendable {
             let fields = String(decoding: data, as: UTF8.self).split(whereSeparator: { $0.isWhitespace })
             if let position = GTIDPosition(fields.dropFirst(2).joined()), !position.isEmpty { return position }
         }
-        throw CopyError("the copy does not say at which transaction it ends")
+        throw CopyError("the copy does not record its GTID position")
     }
 
     /// Syncs the copy to disk, then marks it as complete. The server that starts on it adopts the position in the
     /// marker.
-    package static func mark(_ directory: String, as mark: Mark) throws {
+    package static func mark(_ directory: String, as mark: PositionMarker) throws {
         try DurableFile.syncFileSystem(of: directory)
         try DurableFile.write(mark.text, to: "\(directory)/\(markName)")
     }
@@ -150,7 +143,7 @@ package struct CopyReceiver: Sendable {
     package static func isUnused(_ directory: String) -> Bool { mark(in: directory) != nil }
 
     /// The GTID position at which a copied data directory starts to replicate.
-    package enum Mark: Equatable, Sendable {
+    package enum PositionMarker: Equatable, Sendable {
         case position(GTIDPosition)
         /// The copy's `gtid_slave_pos`, or this position where it is later.
         case inTable(atLeast: GTIDPosition)
@@ -164,7 +157,7 @@ package struct CopyReceiver: Sendable {
     }
 
     /// Reads the position marker; nil unless the directory holds a complete, unused copy.
-    static func mark(in directory: String) -> Mark? {
+    static func mark(in directory: String) -> PositionMarker? {
         guard let data = FileManager.default.contents(atPath: "\(directory)/\(markName)") else { return nil }
         let text = String(decoding: data, as: UTF8.self)
         guard text.isEmpty || text.hasPrefix(">=") else { return GTIDPosition(text).map { .position($0) } }
@@ -175,28 +168,25 @@ package struct CopyReceiver: Sendable {
     package static func removeMark(in directory: String) throws { try DurableFile.remove("\(directory)/\(markName)") }
 }
 
-/// Writes to the disk what has come in, while more comes in. Never twice at once, so that not much is under way.
-private final class BackgroundSync {
-    private final class Outcome: Sendable { let failure = Mutex<(any Error)?>(nil) }
+/// How a copy fits on the disk of the database that it replaces.
+package enum CopyDiskSpace: Equatable, Sendable {
+    /// There is room to keep the old database until the copy replicates.
+    case besideOld
+    /// The copy fits only if the old database is deleted first.
+    case insteadOfOld
 
-    private let sync: @Sendable () throws -> Void
-    private let outcome = Outcome()
-    private var last: DispatchWorkItem?
-
-    init(_ sync: @escaping @Sendable () throws -> Void) { self.sync = sync }
-
-    /// Waits for the one before.
-    func begin() throws {
-        try finish()
-        let work = DispatchWorkItem { [sync, outcome] in
-            do { try sync() } catch { outcome.failure.withLock { $0 = error } }
+    /// Throws if the copy does not fit at all. `folder` is used only in that error.
+    package static func find(
+        dataBytes: UInt64, freeBytes: UInt64, oldBytes: UInt64, in folder: String
+    ) throws(CopyError) -> CopyDiskSpace {
+        // `mariadb-backup --prepare` rewrites the redo log, and MariaDB needs some space to start.
+        let needed = dataBytes + dataBytes / 8 + (256 << 20)
+        if freeBytes >= needed { return .besideOld }
+        guard freeBytes + oldBytes >= needed else {
+            throw CopyError(
+                "\(folder) has \(freeBytes >> 20) MB free, and \(oldBytes >> 20) MB in the old database. The copy needs \(needed >> 20) "
+                    + "MB; make room, and it is tried again")
         }
-        last = work
-        DispatchQueue.global().async(execute: work)
-    }
-
-    func finish() throws {
-        last?.wait()
-        if let failure = outcome.failure.withLock({ $0 }) { throw failure }
+        return .insteadOfOld
     }
 }

@@ -1,66 +1,64 @@
-import Replication
 import APIModel
+import ClusterCore
 import DataTransfer
 import Foundation
 import Logging
 import MariaDBClient
+import Platform
+import Replication
 import Verification
 
 /// The comparison of schema and account definitions.
 extension ReplicaVerification {
     /// Compares the definitions of these scopes, and records the differences in the status.
     func compareDefinitions(
-        _ scopes: [DefinitionScope], share: Double, _ checks: MemberChecks
+        _ scopes: [DefinitionScope], _ checks: ReplicatedChecksums
     ) async throws -> DifferingTables {
         try Task.checkCancellation()
-        let begin = ContinuousClock.now
+        let begin = clock.now
         var tables = DifferingTables()
-        let (differing, absent) = try await checks.differing(scopes)
-        note(absent: absent)
-        for scope in differing {
-            status.table = "definitions"
-            let found = try await lastingDifferences(in: scope, checks)
+        for scope in try await checks.differing(scopes) {
+            verifier.status.table = "definitions"
+            let found = try await persistentDifferences(in: scope, checks)
             for (id, differences) in found.members.sorted(by: { $0.key < $1.key }) {
-                for one in differences {
-                    tables.names.insert(one.object)
-                    note(one, at: id)
-                }
+                tables.names.formUnion(differences.map(\.object))
+                verifier.record(differences.map { $0.reported(at: id) })
             }
-            guard !found.isWhole else { continue }
-            tables.isWhole = false
-            skip("more definitions differ than are listed")
+            guard !found.isExhaustive else { continue }
+            tables.isExhaustive = false
+            verifier.skip("more definitions differ than are listed")
         }
-        if share < 1 { try await Task.sleep(for: (ContinuousClock.now - begin) * (1 / share - 1)) }
+        try await throttle(after: clock.now - begin)
         return tables
     }
 
     /// Compares the options of the sequences that exist on all members.
     func compareSequences(
-        in range: TableRange, except differing: DifferingTables, share: Double, _ checks: MemberChecks
+        in range: TableRange, except differing: DifferingTables, _ checks: ReplicatedChecksums
     ) async throws {
         let names = try await checks.read { session throws(SQLError) in try range.sequences(session) }
             .filter { differing.allows($0.table, in: $0.schema) }
         guard !names.isEmpty else { return }
-        do { _ = try await compareDefinitions([.sequences(names)], share: share, checks) } catch let error as SQLError {
+        do { _ = try await compareDefinitions([.sequences(names)], checks) } catch let error as SQLError {
             guard Self.isAboutOneTable(error) else { throw error }
-            skip("some sequences, because somebody changed or locked one meanwhile")
+            verifier.skip("some sequences, because somebody changed or locked one meanwhile")
         }
     }
 
-    private static let pauseBetweenLooks = Duration.milliseconds(500)
+    private static let pauseBetweenPasses = Duration.milliseconds(500)
 
     /// Finds the differences that persist over several passes, in objects that no DDL statement has named meanwhile.
     /// One pass is not enough: DDL can run between the leader's read and the checksum statement's position in the log.
-    private func lastingDifferences(
-        in scope: DefinitionScope, _ checks: MemberChecks
-    ) async throws -> MemberChecks.DefinitionAnswers {
-        definedWords = []
+    private func persistentDifferences(
+        in scope: DefinitionScope, _ checks: ReplicatedChecksums
+    ) async throws -> ReplicatedChecksums.DefinitionDifferences {
+        recentDDLWords = []
         var found = try await checks.differences(in: scope)
         guard !scope.isExact else { return found }
         for _ in 0..<2 where !found.members.isEmpty {
-            try await Task.sleep(for: Self.pauseBetweenLooks)
+            try await clock.sleep(for: Self.pauseBetweenPasses)
             let again = try await checks.differences(in: scope)
-            found.isWhole = found.isWhole && again.isWhole
+            found.isExhaustive = found.isExhaustive && again.isExhaustive
             found.members = found.members.reduce(into: [:]) { members, one in
                 let lasting = one.value.filter { (again.members[one.key] ?? []).contains($0) && !isChanging($0.object) }
                 if !lasting.isEmpty { members[one.key] = lasting }
@@ -73,17 +71,11 @@ extension ReplicaVerification {
     private func isChanging(_ object: String) -> Bool {
         let name = object.drop { $0 != " " }
         let words = Self.words(String(name.contains(".") ? name.drop { $0 != "." } : name))
-        return !words.isEmpty && definedWords.isSuperset(of: words)
+        return !words.isEmpty && recentDDLWords.isSuperset(of: words)
     }
 
     nonisolated static func words(_ text: String) -> [String] {
         text.lowercased().split { !$0.isLetter && !$0.isNumber && $0 != "_" && $0 != "$" }.map(String.init)
-    }
-
-    private func note(_ one: ServerDefinitions.Difference, at id: String) {
-        let known = status.definitions ?? []
-        guard known.count < Self.listedMax else { return skip("more definitions differ than are listed") }
-        status.definitions = known + [one.reported(at: id)]
     }
 
     /// Logs the leader's version of each differing definition again. Returns the members that still need a rebuild.
@@ -91,15 +83,108 @@ extension ReplicaVerification {
         let all = (status.definitions ?? []).map { one in
             (node: one.node, ServerDefinitions.Difference(name: one.name, leader: one.leader, member: one.member))
         }
-        let objects = Set(all.filter { DefinitionRepair.canMend($1) }.map(\.1.object)).sorted()
+        let objects = Set(all.filter { DefinitionRepair.canRepair($1) }.map(\.1.object)).sorted()
         if !objects.isEmpty {
-            let checks = MemberChecks(environment, driver, name: "repair")
+            let checks = ReplicatedChecksums(environment, driver, name: "repair")
             defer { checks.close() }
             try await checks.write { session throws(SQLError) in try DefinitionRepair.log(objects, session) }
-            let names = objects.prefix(Self.listedMax).joined(separator: ", ")
-            environment.logger.notice("the other members now have the leader's definition of: \(names)")
+            let names = objects.prefix(Verifier.listedMax).joined(separator: ", ")
+            logger.notice("the other members now have the leader's definition of: \(names)")
             history.record("verification.repair", names)
         }
-        return Set(all.filter { !DefinitionRepair.canMend($1) }.map(\.node))
+        return Set(all.filter { !DefinitionRepair.canRepair($1) }.map(\.node))
+    }
+}
+
+/// Repairs differing definitions by writing the leader's version to the binlog again.
+private enum DefinitionRepair {
+    /// Whether logging the definition again repairs the difference. Tables and missing databases need a rebuild.
+    static func canRepair(_ difference: ServerDefinitions.Difference) -> Bool {
+        let object = difference.object
+        if SystemTable.holds(object) || object.hasPrefix("view ") || object.hasPrefix("trigger ") { return true }
+        return object.hasPrefix("database ") && difference.leader != nil && difference.member != nil
+    }
+
+    /// - Parameter objects: Names as in ``ServerDefinitions``, such as `view shop.totals`.
+    static func log(_ objects: [String], _ session: SQLSession) throws(SQLError) {
+        let rows = objects.filter(SystemTable.holds)
+        if !rows.isEmpty { try SystemTable.log(rows, session) }
+        for object in objects {
+            let parts = object.split(separator: " ", maxSplits: 1).map(String.init)
+            guard parts.count == 2 else { continue }
+            switch parts[0] {
+            case "view": if let name = TableRange.Name(parts[1]) { try logView(name, session) }
+            case "trigger": if let name = TableRange.Name(parts[1]) { try logTriggers(like: name, session) }
+            case "database": try logDatabase(parts[1], session)
+            default: continue
+            }
+        }
+    }
+
+    private static func logView(_ name: TableRange.Name, _ session: SQLSession) throws(SQLError) {
+        let found: [String: String]?
+        do throws(SQLError) { found = try session.query("SHOW CREATE VIEW \(name.quoted)").dictionaries.first } catch {
+            // There is no such view, or a table has its name.
+            guard [1146, 1347, 1049].contains(error.errno) else { throw error }
+            found = nil
+        }
+        guard let found, let text = found["Create View"] else {
+            try session.query("DROP VIEW IF EXISTS \(name.quoted)")
+            return
+        }
+        try create(text, like: found, session)
+    }
+
+    /// Recreates all triggers of the trigger's table. Their order matters, and a recreated trigger moves to the end.
+    private static func logTriggers(like name: TableRange.Name, _ session: SQLSession) throws(SQLError) {
+        let schema = TableRange.literal(name.schema)
+        let triggers = try session.query(
+            """
+            SELECT EVENT_OBJECT_TABLE, TRIGGER_NAME, SQL_MODE FROM information_schema.TRIGGERS \
+            WHERE TRIGGER_SCHEMA = \(schema) ORDER BY ACTION_ORDER
+            """
+        ).rows
+        guard let table = triggers.first(where: { $0[1] == name.table })?[0] else {
+            try session.query("DROP TRIGGER IF EXISTS \(name.quoted)")
+            return
+        }
+        try session.query("USE \(SQLSession.quoted(name.schema))")
+        // Lock the table, so that no client fires the triggers while they are out of order.
+        try session.between("LOCK TABLES \(SQLSession.quoted(table)) WRITE", and: "UNLOCK TABLES") {
+            () throws(SQLError) in
+            for row in triggers where row[0] == table {
+                guard let trigger = row[1], let mode = row[2] else { continue }
+                let found = try session.query("SHOW CREATE TRIGGER \(SQLSession.quoted(trigger))").dictionaries.first
+                guard let found, let text = found["SQL Original Statement"] else { continue }
+                try session.query("SET SESSION sql_mode = \(TableRange.literal(mode))")
+                try create(text, like: found, session)
+            }
+            try session.query("SET SESSION sql_mode = ''")
+        }
+    }
+
+    /// Recreates a view or trigger with the character sets in `definition`, its `SHOW CREATE` row.
+    private static func create(
+        _ text: String, like definition: [String: String], _ session: SQLSession
+    ) throws(SQLError) {
+        guard let client = definition["character_set_client"], let collation = definition["collation_connection"] else {
+            return
+        }
+        guard client.hasPrefix("utf8") || text.utf8.allSatisfy({ $0 < 128 }) else {
+            throw SQLError(kind: .client, message: "repeat by hand what is defined in the character set \(client)")
+        }
+        let create = "CREATE "
+        let statement = text.hasPrefix(create) ? create + "OR REPLACE " + text.dropFirst(create.count) : text
+        try session.query("SET character_set_client = \(client), collation_connection = \(collation)")
+        try session.query(statement)
+        try session.query("SET NAMES utf8mb4")
+    }
+
+    private static func logDatabase(_ name: String, _ session: SQLSession) throws(SQLError) {
+        let create = "CREATE DATABASE "
+        guard let text = try session.query("SHOW CREATE DATABASE \(SQLSession.quoted(name))").rows.first?.last ?? nil,
+            text.hasPrefix(create)
+        else { return }
+        try session.query("ALTER DATABASE " + text.dropFirst(create.count))
     }
 }

@@ -3,6 +3,7 @@ import ClusterCore
 import Config
 import DataTransfer
 import Foundation
+import Jobs
 import Logging
 import MariaDBClient
 import MariaDBWire
@@ -12,107 +13,93 @@ import Replication
 import Statements
 import Verification
 
-/// Compares the rows and definitions of a cluster's members while clients write, using ``MemberChecks``.
+/// Compares the rows and definitions of a cluster's members while clients write, using ``ReplicatedChecksums``.
 @NodeLoop
 package final class ReplicaVerification: RowComparison, NodeComponent {
     package let environment: NodeEnvironment
     let driver: DatabaseDriver
     private let permits: RebuildPermits
-    package var status = VerificationStatus()
+    package let verifier: Verifier
     package let accounts: AccountWatch
-    private var work: Task<Void, Never>?
-    private let begun = Date()
+    private let startedAt: Date
+    /// The fraction of time for which the current verification may work.
+    private var share = 1.0
     /// The tables that a non-deterministic ALTER TABLE may have filled differently on each member, and when to compare
     /// them.
-    private var suspects: [String: ContinuousClock.Instant] = [:]
+    private var suspects: [String: ClusterCore.Instant] = [:]
     /// The words in the DDL statements that were captured during the current comparison of definitions.
-    var definedWords: Set<String> = []
-    /// After a failure, the next one that nobody asks for waits.
-    private var failedAt: Date?
+    var recentDDLWords: Set<String> = []
 
     /// The target duration of a checksum statement, which blocks writes to its rows.
     static let statementTarget = Duration.milliseconds(40)
     /// The number of range checksums after which the members' results are collected.
     static let itemsMax = 200
-    static let keysMax = 100
     /// The fraction of time for which a scheduled verification works. It sleeps for the rest.
     private static let backgroundShare = 0.03
-    private static let pauseAfterFailure: TimeInterval = 3_600
-    private static let pauseOfSuspects = Duration.seconds(60)
-    private static let pauseForReaders = Duration.seconds(5)
+    private static let catchUpMax = Duration.seconds(12)
+    private static let suspectRetryDelay = Duration.seconds(60)
+    private static let resultReadDelay = Duration.seconds(5)
     private static let wordsMax = 10_000
-    /// Only so many differences and notes are kept: every member's report carries them.
-    static let listedMax = 50
 
     package init(_ environment: NodeEnvironment, _ driver: DatabaseDriver, _ permits: RebuildPermits) {
         self.permits = permits
         self.environment = environment
         self.driver = driver
+        verifier = Verifier(jobs: environment.jobs, clock: environment.clock)
+        startedAt = environment.clock.date
         accounts = AccountWatch(environment, driver)
     }
 
     /// Starts a scheduled verification, or that of a suspect table, when it is due. Called periodically.
     package func run() {
         accounts.run()
-        if work == nil, driver.isPrimary, status.table != nil {
-            status.table = nil
+        if !verifier.isRunning, driver.isPrimary, status.table != nil {
+            verifier.status.table = nil
             // Damage that a comparison finds on the leader causes a switchover.
-            status.failure = damageReport(only: nil) ?? "the leader changed during the comparison; begin it again"
+            verifier.status.failure =
+                damageReport(only: nil) ?? "the leader changed during the comparison; begin it again"
         }
         if !driver.isPrimary { suspects = [:] }
-        if work == nil, !cluster.isPaused, let table = suspects.first(where: { $0.value <= .now })?.key,
+        if !verifier.isRunning, !cluster.isPaused, let table = suspects.first(where: { $0.value <= clock.now })?.key,
             permits.databases.allSatisfy(\.isGood)
         {
             return begin(table: table, share: 1, repairs: .fromLeader)
         }
-        if let failedAt, Date().timeIntervalSince(failedAt) < Self.pauseAfterFailure { return }
-        let hours = environment.configuration.database.verifyHours
-        guard hours > 0, work == nil, driver.isPrimary, !cluster.isPaused else { return }
-        let last = status.completeAt.flatMap { Date(iso8601: $0) } ?? begun
-        guard Date().timeIntervalSince(last) > Double(hours) * 3_600 else { return }
+        let hours = configuration.database.verifyHours
+        guard hours > 0, verifier.job.isDue, driver.isPrimary, !cluster.isPaused else { return }
+        let last = status.completeAt.flatMap { Date(iso8601: $0) } ?? startedAt
+        guard clock.date.timeIntervalSince(last) > Double(hours) * 3_600 else { return }
         begin(table: nil, share: Self.backgroundShare, repairs: .nothing)
     }
 
     /// Called for each DDL statement that this leader captures.
     package func defined(_ definition: LoggedDefinition) {
-        if work != nil, definedWords.count < Self.wordsMax { definedWords.formUnion(Self.words(definition.text)) }
+        if verifier.isRunning, recentDDLWords.count < Self.wordsMax {
+            recentDDLWords.formUnion(Self.words(definition.text))
+        }
         let dialect = SQLDialect(sqlMode: definition.sqlMode)
         guard let found = UnrepeatableDefinition(definition.text, dialect: dialect) else { return }
         let table = "\(found.schema ?? definition.schema).\(found.table)"
-        suspects[table] = .now
-        environment.logger.notice(
+        suspects[table] = clock.now
+        logger.notice(
             "comparing \(table) on all members: its ALTER TABLE may have filled the rows differently on each")
     }
 
-    /// What another leader has found counts on.
-    package func heard(_ other: VerificationStatus?) { if let other, work == nil { status = other } }
-
     package func stop() {
-        work?.cancel()
+        verifier.job.cancel()
         accounts.stop()
-    }
-
-    /// Ends a comparison that somebody has asked for and does not want any more.
-    package func cancel() -> VerificationStatus {
-        guard let running = work else { return status }
-        running.cancel()
-        work = nil
-        status.table = nil
-        status.failure = "the comparison was stopped on request"
-        return status
     }
 
     package func begin(_ request: VerificationRequest) throws(AdministrationError) -> VerificationStatus {
         guard driver.isPrimary else {
             throw .unavailable(reason: "the leader's database takes no writes now", retryAfterSeconds: 2)
         }
-        work?.cancel()
         begin(table: request.table, share: 1, repairs: request.repair == true ? .minority : .nothing)
         return status
     }
 
     /// What happens to members that differ from the leader.
-    private enum Repairs {
+    private enum RepairPolicy {
         case nothing
         /// Rebuild the differing members if they are a minority. Otherwise the leader may be the one that is wrong.
         case minority
@@ -120,38 +107,31 @@ package final class ReplicaVerification: RowComparison, NodeComponent {
         case fromLeader
     }
 
-    private func begin(table: String?, share: Double, repairs: Repairs) {
-        status = VerificationStatus(
-            table: "", finishedAt: status.finishedAt, completeAt: status.completeAt, differedAt: status.differedAt,
-            definitions: [])
-        work = Task {
-            do {
-                try await compareAll(only: table, share: share)
-                try Task.checkCancellation()
-                let needCopies = repairs == .minority ? try await repairDefinitions() : []
-                status.finish(at: Date(), isComplete: table == nil)
-                failedAt = nil
-                report()
-                if repairs == .fromLeader, let table {
-                    suspects[table] = status.skipped.isEmpty ? nil : .now + Self.pauseOfSuspects
-                }
-                repair(repairs, needCopies)
-            } catch {
-                // Another comparison has taken this one's place, or the agent stops. A cancelled SQL call throws an SQLError.
-                guard !Task.isCancelled else { return }
-                status.failure = damageReport(only: table) ?? "\(error)"
-                failedAt = Date()
-                if status.differs { status.differedAt = Date().formatted(.iso8601) }
-                environment.logger.warning("the comparison of the members' rows was given up: \(error)")
-                // Of a table that cannot be compared, that is all there is to say.
-                if repairs == .fromLeader, let table {
-                    suspects[table] = error is AgentError ? nil : .now + Self.pauseOfSuspects
-                }
-            }
-            status.table = nil
-            work = nil
-            // Whoever asked for this one has to see its result first.
-            if repairs != .fromLeader { suspects = suspects.mapValues { max($0, .now + Self.pauseForReaders) } }
+    private func begin(table: String?, share: Double, repairs: RepairPolicy) {
+        verifier.start(definitions: []) { [self] in
+            self.share = share
+            try await compareAll(only: table)
+            try Task.checkCancellation()
+            let needCopies = repairs == .minority ? try await repairDefinitions() : []
+            verifier.status.finish(at: clock.date, isComplete: table == nil)
+            report()
+            rescheduleSuspects(after: repairs, of: table, isDone: status.skipped.isEmpty)
+            repair(repairs, needCopies)
+        } onFailure: { [self] error in
+            if let damage = damageReport(only: table) { verifier.status.failure = damage }
+            if status.differs { verifier.status.differedAt = clock.date.formatted(.iso8601) }
+            logger.warning("the comparison of the members' rows was given up: \(error)")
+            // An `AgentError` means that the table cannot be compared at all, so it is not retried.
+            rescheduleSuspects(after: repairs, of: table, isDone: error is AgentError)
+        }
+    }
+
+    private func rescheduleSuspects(after repairs: RepairPolicy, of table: String?, isDone: Bool) {
+        if repairs == .fromLeader, let table {
+            suspects[table] = isDone ? nil : clock.now + Self.suspectRetryDelay
+        } else {
+            // Let the client read this verification's result before the next one replaces it.
+            suspects = suspects.mapValues { max($0, clock.now + Self.resultReadDelay) }
         }
     }
 
@@ -162,12 +142,12 @@ package final class ReplicaVerification: RowComparison, NodeComponent {
             differences.isEmpty
             ? "no differences among the members that took part: \(status.tables) tables compared"
             : "members differ: " + differences.joined(separator: "; ")
-        if differences.isEmpty { environment.logger.notice("\(text)") } else { environment.logger.error("\(text)") }
+        logger.log(level: differences.isEmpty ? .notice : .error, "\(text)")
         history.record("verification", text)
     }
 
     /// Requests rebuilds of the members whose rows differ, and of `others`, whose definitions need one.
-    private func repair(_ repairs: Repairs, _ others: Set<String>) {
+    private func repair(_ repairs: RepairPolicy, _ others: Set<String>) {
         let members = cluster.membership.members.filter(\.role.hasDatabase)
         var differing = others.union(status.differences.map(\.node))
         guard !differing.isEmpty else { return }
@@ -176,30 +156,27 @@ package final class ReplicaVerification: RowComparison, NodeComponent {
         case .nothing: return
         case .minority:
             guard (differing.count + 1) * 2 <= members.count + 1 else {
-                status.failure = "most members differ from the leader, so nothing is repaired: compare the rows by hand"
+                verifier.status.failure =
+                    "most members differ from the leader, so nothing is repaired: compare the rows by hand"
                 return
             }
         case .fromLeader:
             // Only managed servers can be rebuilt automatically.
             let managed = Set(members.filter { cluster.report(of: $0.number)?.software?.mode == "managed" }.map(\.id))
-            guard environment.configuration.database.rebuild == .automatic,
-                managed.contains(environment.identity.nodeID)
-            else {
-                return
-            }
+            guard configuration.database.rebuild == .automatic, managed.contains(identity.nodeID) else { return }
             differing.formIntersection(managed)
             // The leader must be the donor, because the other followers may have the same difference.
-            request.from = environment.identity.nodeID
+            request.from = identity.nodeID
             reason = "an ALTER TABLE gave it other rows than the leader"
             // The rebuilds also repair the other suspect tables, so postpone their comparison.
-            suspects = suspects.mapValues { _ in .now + Self.pauseOfSuspects }
+            suspects = suspects.mapValues { _ in clock.now + Self.suspectRetryDelay }
         }
         for id in differing.sorted() {
             do {
                 _ = try permits.askForRebuild(id: id, request, because: reason)
-                if repairs == .fromLeader { status.differences.removeAll { $0.node == id } }
+                if repairs == .fromLeader { verifier.status.differences.removeAll { $0.node == id } }
             } catch {
-                status.failure = "\(id) cannot be rebuilt: \(error)"
+                verifier.status.failure = "\(id) cannot be rebuilt: \(error)"
             }
         }
     }
@@ -208,7 +185,7 @@ package final class ReplicaVerification: RowComparison, NodeComponent {
     package func checks(_ run: String, through lsn: LSN) async -> PeerAnswer {
         guard let control = driver.control else { return .tryLater(reason: "the database does not run") }
         do {
-            guard try await driver.waitUntilApplied(lsn, within: .seconds(12)) else {
+            guard try await driver.waitUntilApplied(lsn, within: Self.catchUpMax) else {
                 return .tryLater(reason: "the database is behind")
             }
             return .checks(
@@ -216,9 +193,8 @@ package final class ReplicaVerification: RowComparison, NodeComponent {
         } catch { return .tryLater(reason: "\(error)") }
     }
 
-    func skip(_ text: String) {
-        if !status.skipped.contains(text), status.skipped.count < Self.listedMax { status.skipped.append(text) }
+    /// Sleeps after a step that `took` so long, to keep the verification to its share of the time.
+    func throttle(after took: Duration) async throws {
+        if share < 1 { try await clock.sleep(for: took * (1 / share - 1)) }
     }
-
-    func note(absent: [String]) { for id in absent { skip("\(id) was away or too far behind") } }
 }

@@ -6,28 +6,37 @@ import Replication
 
 /// The standby site's side of a verification: answers with checksums of its snapshot and of its definitions.
 @NodeLoop
-package final class FedSiteRows {
+package final class StandbyVerification {
     private unowned let bridge: BridgeDriver
+    private let clock: any NodeClock
     private var snapshot: RowSnapshot?
-    private var release: Task<Void, Never>?
-    private var expiry: Task<Void, Never>?
+    private var release: ScheduledTimer?
+    private var expiry: ScheduledTimer?
 
     /// The longest pause of the applier, even if the primary site fails during a verification.
     private static let holdMax = Duration.seconds(10)
     private static let openMax = Duration.seconds(120)
+    private static let pollInterval = Duration.milliseconds(10)
+    /// The number of the primary site's rows in a range that is compared row by row.
+    static let partRows = 300
+    /// The number of rows that fit into a response frame. It exceeds ``partRows``, for rows that only the standby has.
+    static let rowsListedMax = 700
 
-    init(_ bridge: BridgeDriver) { self.bridge = bridge }
+    init(_ bridge: BridgeDriver, clock: any NodeClock) {
+        self.bridge = bridge
+        self.clock = clock
+    }
 
     package func answer(_ request: SiteRequest) async -> PeerAnswer {
         do {
             switch request {
-            case .hold: try hold()
+            case .hold: try pauseApplier()
             case .look(let lsn, let text):
                 guard let gtid = GTID(text) else { return .refused(reason: "\(text) is no GTID") }
-                try await look(through: lsn, gtid)
+                try await openSnapshot(through: lsn, gtid)
             case .sum(let table, let range): return .checks(try await read(table.sum(of: range)))
             case .rows(let table, let range):
-                return .checks(try await read(table.sums(of: range, rowsMax: BridgeVerification.rowsListedMax)))
+                return .checks(try await read(table.sums(of: range, rowsMax: Self.rowsListedMax)))
             case .close: close()
             case .definitionSums, .definitions, .agentUser, .keptAccounts:
                 return .checks(try await readDefinitions(request))
@@ -37,35 +46,30 @@ package final class FedSiteRows {
     }
 
     func close() {
-        goOn()
+        resumeApplier()
         expiry?.cancel()
-        snapshot?.close()
-        snapshot = nil
+        snapshot.take()?.close()
     }
 
-    private func hold() throws {
+    private func pauseApplier() throws {
         close()
         guard case .following(.running) = bridge.bridge.state else {
             throw ControlError.wrongState("the site is \(bridge.bridge.state.name)")
         }
         bridge.relay.limit = bridge.relay.committed
-        release = Task { [weak self] in
-            do { try await Task.sleep(for: Self.holdMax) } catch { return }
-            self?.bridge.relay.limit = nil
-        }
+        release = clock.schedule(at: clock.now + Self.holdMax) { [weak self] in self?.resumeApplier() }
     }
 
-    private func goOn() {
-        release?.cancel()
-        release = nil
+    private func resumeApplier() {
+        release.take()?.cancel()
         bridge.relay.limit = nil
     }
 
-    private func look(through lsn: LSN, _ gtid: GTID) async throws {
+    private func openSnapshot(through lsn: LSN, _ gtid: GTID) async throws {
         guard let held = bridge.relay.limit, let holder = bridge.holder else {
-            throw ControlError.wrongState("the site was not waiting")
+            throw ControlError.wrongState("the site's applier is not paused")
         }
-        defer { goOn() }
+        defer { resumeApplier() }
         bridge.relay.limit = max(held, lsn)
         let endpoint = bridge.site[holder]
         var applied = ""
@@ -76,7 +80,8 @@ package final class FedSiteRows {
                 let seen = opened.position[gtid.domain]
                 if seen == gtid {
                     snapshot = opened
-                    return expire()
+                    expiry = clock.schedule(at: clock.now + Self.openMax) { [weak self] in self?.close() }
+                    return
                 }
                 opened.close()
                 // The last transaction is visible a moment after it is in the binary log.
@@ -84,33 +89,24 @@ package final class FedSiteRows {
                     throw ControlError.wrongState("\(endpoint.name) is past \(gtid), at \(seen)")
                 }
             }
-            try await Task.sleep(for: .milliseconds(10))
+            try await clock.sleep(for: Self.pollInterval)
         }
         throw ControlError.wrongState(
             "\(endpoint.name) is too far behind: it is at \(applied), and needs \(gtid). It must be less than \(Self.holdMax.components.seconds) seconds behind; `wolfscale status` shows the lag"
         )
     }
 
-    private func expire() {
-        expiry = Task { [weak self] in
-            do { try await Task.sleep(for: Self.openMax) } catch { return }
-            self?.close()
-        }
-    }
-
     private func readDefinitions(_ request: SiteRequest) async throws -> [TableCheck] {
         guard let holder = bridge.holder else {
             throw ControlError.wrongState("the site is \(bridge.bridge.state.name)")
         }
-        let definitions = SiteDefinitions(bridge.login(to: bridge.site[holder]))
+        let definitions = SiteDefinitionReader(bridge.login(to: bridge.site[holder]))
         defer { definitions.close() }
         return try await definitions.answer(request)
     }
 
     private func read(_ statement: String) async throws -> [TableCheck] {
-        guard let snapshot else { throw ControlError.wrongState("the site holds no rows any more") }
-        return try await snapshot.read { session throws(SQLError) in
-            try session.query(statement).rows.map(TableCheck.init)
-        }
+        guard let snapshot else { throw ControlError.wrongState("the site's snapshot is closed") }
+        return try await snapshot.checksums(statement)
     }
 }

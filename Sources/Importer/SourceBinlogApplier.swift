@@ -5,7 +5,7 @@ import MariaDBServer
 /// Applies the source's transactions on the leader, as an ordinary client.
 ///
 /// The position is stored in the same transaction as the rows, so it stays correct after any crash or failover.
-struct SourceApplier {
+struct SourceBinlogApplier {
     private let session: SQLSession
     private let administrator: SQLSession
     private let scope: ImportScope
@@ -26,15 +26,15 @@ struct SourceApplier {
     /// The source's position when the initial copy ended. The copy may already reflect DDL statements up to it.
     private let copyEnd: GTIDPosition
 
-    private let isCareful: Bool
+    private let commitsSingly: Bool
     private static let pendingMax = 500
     private static let pendingBytesMax = 4 << 20
 
-    /// - Parameter isCareful: Commits the first transactions one by one, so that a failing one does not roll back those
+    /// - Parameter commitsSingly: Commits the first transactions one by one, so that a failing one does not roll back those
     ///   before it.
     init(
-        _ session: SQLSession, _ administrator: SQLSession, _ scope: ImportScope, from state: ImportTable.State,
-        _ progress: ImportProgress, isCareful: Bool
+        _ session: SQLSession, _ administrator: SQLSession, _ scope: ImportScope, from state: ImportStateTable.State,
+        _ progress: ImportProgress, commitsSingly: Bool
     ) {
         self.session = session
         self.administrator = administrator
@@ -44,12 +44,12 @@ struct SourceApplier {
         unfinished = state.unfinished
         copyEnd = state.copyEnd
         self.progress = progress
-        self.isCareful = isCareful
+        self.commitsSingly = commitsSingly
     }
 
     /// Whether the batch has reached its size limit and must be flushed.
     var isFull: Bool {
-        pending >= (isCareful && transactions < 1_000 ? 1 : Self.pendingMax) || pendingBytes >= Self.pendingBytesMax
+        pending >= (commitsSingly && transactions < 1_000 ? 1 : Self.pendingMax) || pendingBytes >= Self.pendingBytesMax
     }
     /// Whether all received transactions are committed, and none is partly applied.
     var isClean: Bool { pending == 0 && group == nil }
@@ -60,7 +60,7 @@ struct SourceApplier {
             // A DDL statement commits implicitly, so flush the open batch first.
             if isDefinition {
                 try flush()
-                try run { session throws(SQLError) in try ImportTable.note(unfinished: gtid, session) }
+                try run { session throws(SQLError) in try ImportStateTable.update(unfinished: gtid, session) }
             }
             group = (gtid, isDefinition)
         case .setting(let text):
@@ -74,7 +74,7 @@ struct SourceApplier {
             database = name
             guard scope.includes(name) else { return try leaveDatabase() }
             do throws(SQLError) { try session.query(bytes: statement) } catch {
-                guard error.errno == Self.unknownDatabase else { throw trouble(error) }
+                guard error.errno == Self.unknownDatabase else { throw importError(error) }
                 try leaveDatabase()
             }
         case .rows(let text, let databases):
@@ -89,10 +89,10 @@ struct SourceApplier {
             try run { session throws(SQLError) in _ = try session.query(bytes: text) }
             pendingBytes += text.count
         case .statement(let text):
-            switch scope.judge(text, in: database) {
+            switch scope.classify(text, in: database) {
             case .skip: return
             case .account: try changeAccount(text)
-            case .run where group?.isDefinition == true: try define(text, session)
+            case .run where group?.isDefinition == true: try executeDDL(text, session)
             case .run:
                 try begin()
                 try run { session throws(SQLError) in _ = try session.query(bytes: text) }
@@ -120,7 +120,7 @@ struct SourceApplier {
         try begin()
         let applied = applied
         try run { session throws(SQLError) in
-            try ImportTable.note(position: applied, session)
+            try ImportStateTable.update(position: applied, session)
             try session.query("COMMIT")
         }
         isOpen = false
@@ -141,13 +141,13 @@ struct SourceApplier {
     }
 
     /// Executes a DDL statement. The rows that follow a `CREATE TABLE … SELECT` are committed later, with the position.
-    private mutating func define(_ text: [UInt8], _ session: SQLSession) throws(ImportError) {
+    private mutating func executeDDL(_ text: [UInt8], _ session: SQLSession) throws(ImportError) {
         do throws(SQLError) {
-            try ImportTable.requireLeader(session)
+            try ImportStateTable.requireLeader(session)
             try session.query(bytes: text)
         } catch {
             let mayBeDone = group?.gtid == unfinished || group.map { copyEnd.covers($0.gtid) } ?? false
-            guard mayBeDone, Self.alreadyDone.contains(error.errno) else { throw trouble(error) }
+            guard mayBeDone, Self.alreadyDone.contains(error.errno) else { throw importError(error) }
         }
         isOpen = false
     }
@@ -156,10 +156,10 @@ struct SourceApplier {
     /// plugin.
     private mutating func changeAccount(_ text: [UInt8]) throws(ImportError) {
         do throws(SQLError) {
-            try ImportTable.requireLeader(administrator)
+            try ImportStateTable.requireLeader(administrator)
             try administrator.query(bytes: text)
         } catch {
-            guard error.kind == .server, error.errno != 1290 else { throw trouble(error) }
+            guard error.kind == .server, error.errno != 1290 else { throw importError(error) }
             // Report only the verb, because the statement may hold a password.
             let verb = String(decoding: text.prefix { $0 != UInt8(ascii: " ") }, as: UTF8.self).uppercased()
             progress.note("not taken over: a change of an account (\(verb)): \(error.message)")
@@ -175,10 +175,10 @@ struct SourceApplier {
     private var name: String { "the source's transaction \(group.map { "\($0.gtid)" } ?? "after \(applied)")" }
 
     private func run(_ body: (SQLSession) throws(SQLError) -> Void) throws(ImportError) {
-        do throws(SQLError) { try body(session) } catch { throw trouble(error) }
+        do throws(SQLError) { try body(session) } catch { throw importError(error) }
     }
 
-    private func trouble(_ error: SQLError) -> ImportError {
+    private func importError(_ error: SQLError) -> ImportError {
         switch error.errno {
         case 1290: ImportError("the leader takes no writes now")
         case 1062, 1032, 1146, 1054:

@@ -13,10 +13,12 @@ import Verification
 /// The leader runs a statement that computes a checksum and stores it. The statement is replicated instead of its result, so every member
 /// computes its own. (docs/decisions/0025)
 @NodeLoop
-final class MemberChecks: NodeComponent {
+final class ReplicatedChecksums: NodeComponent {
     let environment: NodeEnvironment
     private let driver: DatabaseDriver
     private let runner: SQLRunner
+    /// Called with the ID of each member whose checksums cannot be collected.
+    var onAbsent: (String) -> Void = { _ in }
 
     /// Checksum sessions use UTC, so that times are equal on all hosts, and wait only briefly for locks.
     private static let initStatements =
@@ -26,7 +28,7 @@ final class MemberChecks: NodeComponent {
         ]
 
     /// The checksums that each member computed in one run.
-    struct Answers {
+    struct MemberResults {
         var own: Set<TableCheck>
         var members: [String: Set<TableCheck>] = [:]
         /// The members that were offline or too far behind.
@@ -39,10 +41,9 @@ final class MemberChecks: NodeComponent {
     }
 
     init(_ environment: NodeEnvironment, _ driver: DatabaseDriver, name: String) {
-        let server = driver.server
         self.environment = environment
         self.driver = driver
-        var login = server.administration
+        var login = driver.server.administration
         login.initStatements += Self.initStatements
         runner = SQLRunner(login, deadline: .seconds(60), name: name)
     }
@@ -57,10 +58,10 @@ final class MemberChecks: NodeComponent {
     func write<Value: Sendable>(
         _ body: @escaping @Sendable (SQLSession) throws(SQLError) -> Value
     ) async throws(SQLError) -> Value {
-        guard driver.isPrimary else { throw SQLError(kind: .client, message: "this node leads no more") }
+        guard driver.isPrimary else { throw SQLError(kind: .client, message: "this node is no longer the leader") }
         return try await runner.run { session throws(SQLError) in
             guard try session.query("SELECT \(SQLSession.isReadOnly)").scalar == "0" else {
-                throw SQLError(kind: .client, message: "this server takes no writes any more")
+                throw SQLError(kind: .client, message: "this server has become read-only")
             }
             return try body(session)
         }
@@ -69,8 +70,7 @@ final class MemberChecks: NodeComponent {
     /// Creates the checksum table if it is missing.
     func prepare() async throws(SQLError) {
         try await write { session throws(SQLError) in
-            do throws(SQLError) { try session.query("SELECT 1 FROM \(ComparedTable.results) LIMIT 0") } catch {
-                guard error.errno == 1146 else { throw error }
+            if try session.rowsIfTableExists("SELECT 1 FROM \(ComparedTable.results) LIMIT 0") == nil {
                 try session.query(
                     """
                     CREATE TABLE IF NOT EXISTS \(ComparedTable.results) (run VARCHAR(40) CHARACTER SET ascii, \
@@ -86,30 +86,21 @@ final class MemberChecks: NodeComponent {
         try await write { session throws(SQLError) in _ = try session.query("DELETE FROM \(ComparedTable.results)") }
     }
 
-    /// Stores a placeholder row, so that a run without checksums can be told from one whose rows were deleted.
-    func begin(_ run: String) async throws(SQLError) {
-        try await write { session throws(SQLError) in
-            _ = try session.query("INSERT INTO \(ComparedTable.results) VALUES ('\(run)', '', 0, 0)")
-        }
-    }
-
     /// Collects the checksums of a run from all members, then deletes them.
-    func answers(_ run: String) async throws -> Answers {
+    func answers(_ run: String) async throws -> MemberResults {
         let own = try await read { session throws(SQLError) in try TableCheck.read(run: run, session) }
         guard !own.isEmpty else {
             throw AgentError("somebody has deleted the checksums meanwhile; run `wolfscale verify` again")
         }
-        var answers = Answers(own: Set(own))
+        var answers = MemberResults(own: Set(own))
         let lsn = cluster.committed
-        for member in cluster.membership.members
-        where member.number != environment.identity.number && member.role.hasDatabase {
-            let request = PeerRequest.checks(id: environment.identity.nodeID, run: run, through: lsn)
-            let answer = await peers.client.ask(
-                request, member.address)
-            if case .success(.checks(let checks)) = answer {
+        for member in cluster.membership.members where member.number != identity.number && member.role.hasDatabase {
+            let request = PeerRequest.checks(id: identity.nodeID, run: run, through: lsn)
+            if case .success(.checks(let checks)) = await peers.client.ask(request, member.address) {
                 answers.members[member.id] = Set(checks)
             } else {
                 answers.absent.append(member.id)
+                onAbsent(member.id)
             }
         }
         try await write { session throws(SQLError) in
@@ -119,29 +110,30 @@ final class MemberChecks: NodeComponent {
     }
 
     /// Runs checksum statements under a new run ID, and collects every member's results.
-    private func answers(_ statements: @Sendable (_ run: String) -> [String]) async throws -> Answers {
+    func answers(_ statements: (_ run: String) -> [String]) async throws -> MemberResults {
         let run = UUID().uuidString
-        let all = statements(run)
-        try await begin(run)
-        try await write { session throws(SQLError) in for statement in all { try session.query(statement) } }
+        // A placeholder row distinguishes a run without checksums from one whose rows were deleted.
+        for statement in ["INSERT INTO \(ComparedTable.results) VALUES ('\(run)', '', 0, 0)"] + statements(run) {
+            try await write { session throws(SQLError) in _ = try session.query(statement) }
+        }
         return try await answers(run)
     }
 
     // MARK: Definitions
 
-    /// The scopes in which some member differs, and which members did not take part.
-    func differing(_ scopes: [DefinitionScope]) async throws -> (scopes: [DefinitionScope], absent: [String]) {
+    /// The scopes in which some member differs from the leader.
+    func differing(_ scopes: [DefinitionScope]) async throws -> [DefinitionScope] {
         let found = try await answers { run in
             scopes.enumerated().map { $1.checksum(run: run, item: "\($0)") }
         }
-        return (Set(found.differing.values.joined()).compactMap { Int($0) }.sorted().map { scopes[$0] }, found.absent)
+        return Set(found.differing.values.joined()).compactMap { Int($0) }.sorted().map { scopes[$0] }
     }
 
-    struct DefinitionAnswers {
+    struct DefinitionDifferences {
         var members: [String: [ServerDefinitions.Difference]] = [:]
         var absent: [String] = []
         /// False if more definitions differ than fit into one response.
-        var isWhole = true
+        var isExhaustive = true
     }
 
     /// The number of definitions that fit into one response frame.
@@ -149,24 +141,13 @@ final class MemberChecks: NodeComponent {
 
     /// Finds the definitions that differ on other members: compares hash buckets first, then the contents of those that
     /// differ.
-    func differences(in scope: DefinitionScope) async throws -> DefinitionAnswers {
+    func differences(in scope: DefinitionScope) async throws -> DefinitionDifferences {
         let sums = try await answers { run in [scope.checksums(run: run)] }
-        var found = DefinitionAnswers(absent: sums.absent)
-        let differing = Set(sums.differing.values.joined()).compactMap { Int($0) }.sorted()
-        var (buckets, count) = ([Int](), 0)
-        for bucket in differing {
-            let sizes = ([sums.own] + sums.members.values).compactMap { checks in
-                checks.first { $0.item == "\(bucket)" }.flatMap { Int($0.rows) }
-            }
-            count += sizes.max() ?? 0
-            guard buckets.isEmpty || count <= Self.listedMax else {
-                found.isWhole = false
-                break
-            }
-            buckets.append(bucket)
-        }
-        guard !buckets.isEmpty else { return found }
-        let chosen = buckets
+        var found = DefinitionDifferences(absent: sums.absent)
+        let differing = sums.members.values.flatMap { sums.own.symmetricDifference($0) }
+        let batches = DefinitionScope.batches(of: differing, limit: Self.listedMax)
+        guard let chosen = batches.first else { return found }
+        found.isExhaustive = batches.count == 1
         let definitions = try await answers { run in [scope.list(chosen, run: run)] }
         found.absent = definitions.absent
         let own = ServerDefinitions(definitions.own)

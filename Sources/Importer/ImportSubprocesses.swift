@@ -2,13 +2,12 @@ import DataTransfer
 import Foundation
 import Glibc
 import MariaDBClient
-import MariaDBServer
 import Platform
 import Synchronization
 
 /// Runs the MariaDB client programs of an import, and writes their option files. Kills them when the import stops.
-final class ImportPrograms: Sendable {
-    private let children = ChildList()
+final class ImportSubprocesses: Sendable {
+    private let state = Mutex((children: Set<pid_t>(), isEnded: false))
     let directory: String
     let sourceOptions: String
     let clusterOptions: String
@@ -35,26 +34,30 @@ final class ImportPrograms: Sendable {
             max-allowed-packet=1G
 
             """
-        try Self.write(source, to: sourceOptions)
-        try Self.write(target, to: clusterOptions)
+        try DurableFile.write(source, to: sourceOptions)
+        try DurableFile.write(target, to: clusterOptions)
     }
 
-    private static func write(_ text: String, to path: String) throws(ImportError) {
-        do { try DurableFile.write(text, to: path) } catch { throw ImportError("\(error)") }
-    }
-
-    func start(_ arguments: [String], input: Descriptor? = nil, output: Descriptor? = nil) throws -> pid_t {
+    private func start(_ arguments: [String], input: Descriptor? = nil, output: Descriptor? = nil) throws -> pid_t {
         guard let program = arguments.first.flatMap({ Self.find($0) }) else {
             throw ImportError(
                 "\(arguments[0]) is missing on this host. Install the package mariadb-client on all members")
         }
         let child = try ChildProcess.spawn([program] + arguments.dropFirst(), log: log, input: input, output: output)
-        try children.add(child)
-        return child
+        if state.withLock({ !$0.isEnded && $0.children.insert(child).inserted }) { return child }
+        ChildProcess.killAndReap(child)
+        throw CancellationError()
+    }
+
+    /// Starts a program, and returns the pipe from its standard output.
+    func startReading(_ arguments: [String]) throws -> (pid_t, Descriptor) {
+        let (output, writer) = try Descriptor.pipe()
+        defer { writer.close() }
+        return (try start(arguments, output: writer), output)
     }
 
     func wait(for child: pid_t) -> Int32? {
-        defer { children.remove(child) }
+        defer { _ = state.withLock { $0.children.remove(child) } }
         return ChildProcess.wait(for: child)
     }
 
@@ -63,12 +66,24 @@ final class ImportPrograms: Sendable {
         _ = wait(for: child)
     }
 
-    func endAll() { children.endAll() }
+    /// Kills all programs, and prevents new ones. May be called from any thread.
+    func endAll() {
+        state.withLock { state in
+            state.isEnded = true
+            for child in state.children { kill(child, SIGKILL) }
+        }
+    }
 
     // MARK: Dumps
 
-    func startClient(input: Descriptor) throws -> pid_t {
-        try start(["mariadb", "--defaults-file=" + clusterOptions], input: input)
+    /// Starts a `mariadb` client on the cluster, and returns the pipe to its standard input.
+    func startClient() throws -> (pid_t, input: Descriptor) {
+        let (reader, input) = try Descriptor.pipe()
+        defer { reader.close() }
+        do { return (try start(["mariadb", "--defaults-file=" + clusterOptions], input: reader), input) } catch {
+            input.close()
+            throw error
+        }
     }
 
     /// Writes an option file for `mariadb-dump`, because thousands of table names do not fit on a command line.
@@ -81,7 +96,7 @@ final class ImportPrograms: Sendable {
         let lines =
             ["!include \(sourceOptions)", "[mariadb-dump]"] + tables.map { option("ignore-table", $0) }
             + leavingOutRows.map { option("ignore-table-data", $0) } + [""]
-        try Self.write(lines.joined(separator: "\n"), to: file)
+        try DurableFile.write(lines.joined(separator: "\n"), to: file)
         return "--defaults-file=" + file
     }
 
@@ -91,7 +106,7 @@ final class ImportPrograms: Sendable {
         }
     }
 
-    var lastError: String { CopyDonor.lastError(log) }
+    var lastError: String { ChildProcess.lastError(in: log) }
 
     /// Checks that the client programs are installed. Releases before 10.11 lack options that an import needs.
     static func check() throws {
@@ -116,36 +131,6 @@ final class ImportPrograms: Sendable {
         let path = ProcessInfo.processInfo.environment["PATH"] ?? ""
         return (path.split(separator: ":").map(String.init) + ["/usr/bin"]).map { "\($0)/\(program)" }.first {
             FileManager.default.isExecutableFile(atPath: $0)
-        }
-    }
-}
-
-/// Running children. Whoever stops the work ends them, from another thread.
-final class ChildList: Sendable {
-    private struct State {
-        var children: Set<pid_t> = []
-        var isEnded = false
-    }
-
-    private let state = Mutex(State())
-
-    func add(_ child: pid_t) throws {
-        try state.withLock { state in
-            guard !state.isEnded else {
-                kill(child, SIGKILL)
-                _ = ChildProcess.wait(for: child)
-                throw CancellationError()
-            }
-            state.children.insert(child)
-        }
-    }
-
-    func remove(_ child: pid_t) { _ = state.withLock { $0.children.remove(child) } }
-
-    func endAll() {
-        state.withLock { state in
-            state.isEnded = true
-            for child in state.children { kill(child, SIGKILL) }
         }
     }
 }

@@ -1,7 +1,7 @@
-import CDispatch
-import CoreFoundation
 import Foundation
 import Glibc
+import Platform
+import Probes
 
 /// Lists tables from the files of a data directory. That is much faster than asking the server, which opens each table.
 struct TableFiles {
@@ -56,5 +56,24 @@ struct TableFiles {
             let header = [UInt8](try file.read(upToCount: 4) ?? Data())
             return header.count == 4 && header[0] == 0xfe && [myISAM, innoDB, aria].contains(header[3])
         } catch { return false }
+    }
+}
+
+/// The file in a data directory that records the release whose `mariadb-upgrade` ran last.
+package enum UpgradeMark {
+    /// MariaDB 11 renamed the upgrade info file, and still reads the old name.
+    private static let names = ["mysql_upgrade_info", "mariadb_upgrade_info"]
+
+    /// The recorded release; nil if the file is missing, as in a copy made by `mariadb-backup`.
+    package static func read(in directory: String) -> ServerVersion? {
+        names.compactMap { name in
+            FileManager.default.contents(atPath: "\(directory)/\(name)").flatMap {
+                ServerVersion(String(decoding: $0, as: UTF8.self))
+            }
+        }.max()
+    }
+
+    package static func write(_ version: ServerVersion, in directory: String) throws {
+        try DurableFile.write("\(version)-MariaDB", to: "\(directory)/\(names[0])")
     }
 }

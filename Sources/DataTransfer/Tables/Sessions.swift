@@ -1,6 +1,47 @@
 import ClusterCore
 import MariaDBClient
 
+/// Session settings for copying and comparing, which must not depend on a server's global settings.
+package enum SessionDefaults {
+    /// No limits on statements or idle time, UTC, and the plain SQL dialect. (Under `EMPTY_STRING_IS_NULL`, `sql_mode = ''`
+    /// is an error.)
+    package static let statement = """
+        SET SESSION sql_mode = 0, time_zone = '+00:00', sql_quote_show_create = 1, \
+        sql_select_limit = 18446744073709551615, sql_big_selects = 1, max_statement_time = 0, \
+        wait_timeout = 2000000, idle_transaction_timeout = 0, idle_readonly_transaction_timeout = 0
+        """
+}
+
+extension SQLSession {
+    /// Opens a session, applies `settings`, and starts a transaction with a consistent snapshot.
+    package static func snapshot(_ login: SQLConfiguration, settings: [String]) throws(SQLError) -> SQLSession {
+        var login = login
+        login.initStatements += settings
+        login.initStatements += [
+            "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ", "START TRANSACTION WITH CONSISTENT SNAPSHOT",
+        ]
+        return try SQLSession(login)
+    }
+
+    /// Runs `body` between two statements. `cleanup` also runs if `body` throws, unless the connection is lost.
+    package func between(_ setup: String, and cleanup: String, _ body: () throws(SQLError) -> Void) throws(SQLError) {
+        try query(setup)
+        do throws(SQLError) { try body() } catch {
+            if !isLost { try query(cleanup) }
+            throw error
+        }
+        try query(cleanup)
+    }
+
+    /// The rows of a query; nil if its table does not exist.
+    package func rowsIfTableExists(_ sql: String) throws(SQLError) -> [[String?]]? {
+        do throws(SQLError) { return try query(sql).rows } catch {
+            guard error.errno == 1146 else { throw error }
+            return nil
+        }
+    }
+}
+
 /// A session that sees all rows as of one transaction, until it is closed.
 package final class RowSnapshot: Sendable {
     /// The GTID position of the snapshot.
@@ -19,7 +60,7 @@ package final class RowSnapshot: Sendable {
                 try session.query("START TRANSACTION WITH CONSISTENT SNAPSHOT")
                 try session.query("SET @wolfscale_snapshot = 1")
                 guard let position = try Self.position(of: session, mayRaisePacketLimit: true) else {
-                    throw SQLError(kind: .client, message: "the server does not say where its binary log stands")
+                    throw SQLError(kind: .client, message: "the server does not report its binlog position")
                 }
                 return position
             }
@@ -46,7 +87,12 @@ package final class RowSnapshot: Sendable {
         }
     }
 
-    /// Where in the binary log a session stands that has begun a transaction with a consistent snapshot.
+    /// Runs a checksum query of ``ComparedTable`` in the snapshot.
+    package func checksums(_ query: String) async throws(SQLError) -> [TableCheck] {
+        try await read { session throws(SQLError) in try session.query(query).rows.map(TableCheck.init) }
+    }
+
+    /// The GTID position of a session's consistent snapshot.
     ///
     /// - Parameter mayRaisePacketLimit: Whether a ``LargePacketSession`` may be used. `BINLOG_GTID_POS` returns NULL if the file holds
     ///   an event above the session's `max_allowed_packet`.

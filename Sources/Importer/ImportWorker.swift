@@ -7,46 +7,36 @@ import Synchronization
 
 /// The blocking part of an import: copies a running server into the cluster, then applies its binlog until the cutover.
 ///
-/// It writes to the leader as an ordinary client, so each step waits for the quorum. Its state is in ``ImportTable``,
+/// It writes to the leader as an ordinary client, so each step waits for the quorum. Its state is in ``ImportStateTable``,
 /// so it may stop at any moment and resume on the next leader.
-final class ImportJob: Sendable {
+final class ImportWorker: Sendable {
     struct Settings: Sendable {
         /// An account at the leader that may not write once the server is read-only.
         var cluster: SQLConfiguration
         /// The agent's own login, for creating accounts with privileges that the import account lacks.
         var administration: SQLConfiguration
         var source: SQLConfiguration
-        var sourcePassword: String
         /// The directory for temporary option files and logs.
         var directory: String
         /// Whether to commit the source's transactions one by one. Set after a failure.
-        var isCareful: Bool
-
-        init(
-            cluster: SQLConfiguration, administration: SQLConfiguration, source: SQLConfiguration,
-            sourcePassword: String, directory: String,
-            isCareful: Bool
-        ) {
-            self.cluster = cluster
-            self.administration = administration
-            self.source = source
-            self.sourcePassword = sourcePassword
-            self.directory = directory
-            self.isCareful = isCareful
-        }
+        var commitsSingly: Bool
     }
 
     private let settings: Settings
     let progress = ImportProgress()
-    private struct Control {
+    private struct SharedState {
         var isCancelled = false
         var wantsFinish = false
         var skipsComparison = false
-        var programs: ImportPrograms?
+        var programs: ImportSubprocesses?
         var session: SQLSession?
         var comparison: ImportComparison?
     }
-    private let control = Mutex(Control())
+    private let control = Mutex(SharedState())
+
+    private static let readTimeout = Duration.milliseconds(200)
+    private static let pollInterval = Duration.milliseconds(500)
+    private static let cutoverPollInterval = Duration.milliseconds(20)
 
     init(_ settings: Settings) { self.settings = settings }
 
@@ -69,10 +59,10 @@ final class ImportJob: Sendable {
     /// Works until the import is finished or cancelled. Blocks for hours or days.
     func run() throws {
         let session = try SQLSession(settings.cluster)
-        guard var state = try ImportTable.load(session), state.record.phase != .finished else { return }
-        let programs = try ImportPrograms(
+        guard var state = try ImportStateTable.load(session), state.record.phase != .finished else { return }
+        let programs = try ImportSubprocesses(
             directory: settings.directory,
-            source: state.record.source.optionFile(password: settings.sourcePassword), cluster: settings.cluster)
+            source: state.record.source.optionFile(password: settings.source.password ?? ""), cluster: settings.cluster)
         defer {
             programs.endAll()
             do { try FileManager.default.removeItem(atPath: programs.directory) } catch {
@@ -88,13 +78,12 @@ final class ImportJob: Sendable {
         }
         progress.update { $0.notes = state.notes }
         if state.record.phase == .copying {
-            let copy = ImportCopy(
-                source: settings.source, cluster: settings.cluster, administration: settings.administration,
-                scope: state.record.source.scope, programs: programs, progress: progress)
+            let copy = InitialImportCopy(
+                settings: settings, scope: state.record.source.scope, programs: programs, progress: progress)
             try copy.run(&state, session)
             state.record.phase = .following
             state.notes = progress.now.notes
-            try ImportTable.save(state, session)
+            try ImportStateTable.save(state, session)
         }
         let source = try SQLSession(settings.source)
         defer { source.close() }
@@ -109,23 +98,24 @@ final class ImportJob: Sendable {
     // MARK: Following the source's binlog
 
     private func follow(
-        _ state: ImportTable.State, _ session: SQLSession, _ source: SQLSession, _ programs: ImportPrograms,
+        _ state: ImportStateTable.State, _ session: SQLSession, _ source: SQLSession, _ programs: ImportSubprocesses,
         _ cutover: inout ImportCutover
     ) throws {
         let firstFile = try source.query("SHOW BINARY LOGS").rows.first?[0] ?? ""
-        let stream = try SourceStream(programs, from: state.position, firstFile: firstFile)
+        let stream = try SourceBinlogStream(programs, from: state.position, firstFile: firstFile)
         defer { stream.close() }
         var parser = SourceLogParser()
         let administrator = try SQLSession(settings.administration)
         defer { administrator.close() }
-        var applier = SourceApplier(
-            session, administrator, state.record.source.scope, from: state, progress, isCareful: settings.isCareful)
+        var applier = SourceBinlogApplier(
+            session, administrator, state.record.source.scope, from: state, progress,
+            commitsSingly: settings.commitsSingly)
         var notes = state.notes
         var lag = SourceLag()
-        var lookedAt = ContinuousClock.now - .seconds(10)
+        var polledAt = ContinuousClock.now - Self.pollInterval
         while true {
             if isCancelled { throw CancellationError() }
-            if let bytes = try stream.read(within: .milliseconds(200)) { parser.feed(bytes) }
+            if let bytes = try stream.read(within: Self.readTimeout) { parser.feed(bytes) }
             while let step = parser.next() {
                 try applier.apply(step)
                 // The comparison and the cutover need the cluster at an exact position, so do not batch then.
@@ -133,25 +123,25 @@ final class ImportJob: Sendable {
                 if cutover.isReached(applier.position) { break }
             }
             if !stream.hasMore { try applier.flush() }
-            if .now - lookedAt > .milliseconds(cutover.isUrgent ? 20 : 500) {
-                lookedAt = .now
-                try look(source, applier, &lag)
+            if .now - polledAt >= (cutover.isUrgent ? Self.cutoverPollInterval : Self.pollInterval) {
+                polledAt = .now
+                try updateProgress(source, applier, &lag)
             }
             if applier.isClean, notes != progress.now.notes {
                 notes = progress.now.notes
-                try ImportTable.note(notes, session)
+                try ImportStateTable.update(notes, session)
             }
             let request = control.withLock { ($0.wantsFinish, $0.skipsComparison) }
             if request.0, applier.isClean {
                 cutover.skipsComparison = request.1
                 let isDone = try cutover.advance(at: applier.position, session)
                 control.withLock { $0.comparison = cutover.comparison }
-                if isDone { return try ImportTable.note(progress.now.notes, session) }
+                if isDone { return try ImportStateTable.update(progress.now.notes, session) }
             }
         }
     }
 
-    private func look(_ source: SQLSession, _ applier: SourceApplier, _ lag: inout SourceLag) throws {
+    private func updateProgress(_ source: SQLSession, _ applier: SourceBinlogApplier, _ lag: inout SourceLag) throws {
         let there = try ImportSource.position(source)
         lag.note(there, applied: applier.position, at: .now)
         progress.update { state in
@@ -159,32 +149,29 @@ final class ImportJob: Sendable {
             state.sourcePosition = there
             state.transactions = applier.transactions
             state.behindSince = lag.since
-            if lag.since == nil, state.comparedTables == nil { state.step = "following the source" }
+            if lag.since == nil, !state.hasCompared { state.step = "following the source" }
         }
     }
 }
 
 /// The source's binary log, as `mariadb-binlog` prints it.
-private final class SourceStream {
-    private let programs: ImportPrograms
+private final class SourceBinlogStream {
+    private let programs: ImportSubprocesses
     private let child: pid_t
     private let output: Descriptor
 
-    init(_ programs: ImportPrograms, from position: GTIDPosition, firstFile: String) throws {
+    init(_ programs: ImportSubprocesses, from position: GTIDPosition, firstFile: String) throws {
         self.programs = programs
-        let (output, input) = try Descriptor.pipe()
-        self.output = output
-        defer { input.close() }
         // An empty binlog has no GTID position, so start at its first file.
         let start =
             position == GTIDPosition() ? ["--start-position=4", firstFile] : ["--start-position=\(position)", "-"]
-        child = try programs.start(
+        (child, output) = try programs.startReading(
             [
                 "mariadb-binlog", "--defaults-file=" + programs.sourceOptions, "--read-from-remote-server",
                 "--stop-never",
                 // The server ID is random, because two replicas with the same ID disconnect each other.
                 "--stop-never-slave-server-id=\(UInt32.random(in: 1 << 30 ..< 1 << 31))", "--skip-gtid-strict-mode",
-            ] + start, output: input)
+            ] + start)
     }
 
     /// Reads the next output of `mariadb-binlog`; nil if none arrives within `limit`.
@@ -226,4 +213,37 @@ struct SourceLag {
         // Only the oldest samples determine the lag, so new ones are dropped when the list is full.
         if !applied.covers(source), seen.count < Self.seenMax { seen.append((source, now)) }
     }
+}
+
+/// The progress of an import, shared between its worker threads and status requests.
+final class ImportProgress: Sendable {
+    struct State: Sendable {
+        var step = "beginning"
+        var copiedBytes: UInt64 = 0
+        var totalBytes: UInt64 = 0
+        var position = GTIDPosition()
+        var sourcePosition = GTIDPosition()
+        /// When the cluster fell behind the source; nil while it is caught up.
+        var behindSince: ContinuousClock.Instant?
+        var transactions = 0
+        /// Messages about objects that could not be imported.
+        var notes: [String] = []
+        var hasCompared = false
+
+        var lag: Duration? { behindSince.map { .now - $0 } }
+    }
+
+    private let state = Mutex(State())
+
+    var now: State { state.withLock { $0 } }
+
+    private static let notesMax = 200
+
+    func note(_ text: String) {
+        state.withLock { state in
+            if state.notes.count < Self.notesMax, !state.notes.contains(text) { state.notes.append(text) }
+        }
+    }
+
+    func update(_ body: (inout State) -> Void) { state.withLock { body(&$0) } }
 }

@@ -5,9 +5,9 @@ import MariaDBClient
 ///
 /// It omits what legitimately differs between servers: the agent's account, the status of events and AUTO_INCREMENT
 /// counters. MariaDB 10.11 and 11.8 return the same texts.
-enum DefinitionFacts {
+enum DefinitionQueries {
     /// One SELECT: the expressions for a definition's name and text, and the FROM clause.
-    typealias Part = (name: String, text: String, source: String)
+    typealias Select = (name: String, text: String, source: String)
 
     // MARK: Accounts
 
@@ -22,7 +22,7 @@ enum DefinitionFacts {
         "REPLICATION MASTER ADMIN", "BINLOG ADMIN", "BINLOG REPLAY", "SLAVE MONITOR",
     ]
 
-    private static let databaseRights = [
+    static let databaseRights = [
         "Select": "SELECT", "Insert": "INSERT", "Update": "UPDATE", "Delete": "DELETE", "Create": "CREATE",
         "Drop": "DROP", "Grant": "GRANT OPTION", "References": "REFERENCES", "Index": "INDEX", "Alter": "ALTER",
         "Create_tmp_table": "CREATE TEMPORARY TABLES", "Lock_tables": "LOCK TABLES", "Create_view": "CREATE VIEW",
@@ -30,11 +30,11 @@ enum DefinitionFacts {
         "Execute": "EXECUTE", "Event": "EVENT", "Trigger": "TRIGGER", "Delete_history": "DELETE HISTORY",
     ].sorted { $0.value < $1.value }
 
-    static func accounts(except users: [String]) -> [Part] {
+    static func accounts(except users: [String]) -> [Select] {
         let owner = SystemTable.accountOwner
         let names = users.map(TableRange.literal)
         let condition = names.isEmpty ? "TRUE" : "User NOT IN (\(names.joined(separator: ", ")))"
-        func part(_ name: String, _ text: String, _ table: String, _ more: String = "TRUE") -> Part {
+        func part(_ name: String, _ text: String, _ table: String, _ more: String = "TRUE") -> Select {
             let source = "mysql.\(table) WHERE \(condition) AND \(more)"
             return (name.isEmpty ? owner : "CONCAT(\(owner), ': ', \(name))", text, source)
         }
@@ -79,7 +79,7 @@ enum DefinitionFacts {
 
     private static let charsets = "character_set_client, collation_connection, db_collation"
 
-    static let routines: [Part] = [
+    static let routines: [Select] = [
         (
             SystemTable.routineOwner,
             """
@@ -97,7 +97,7 @@ enum DefinitionFacts {
         ),
     ]
 
-    static let databases: [Part] = [
+    static let databases: [Select] = [
         (
             "CONCAT('database ', SCHEMA_NAME)", "CONCAT_WS(' ', DEFAULT_COLLATION_NAME, SCHEMA_COMMENT)",
             "information_schema.SCHEMATA WHERE SCHEMA_NAME \(TableRange.isOrdinary)"
@@ -113,17 +113,17 @@ enum DefinitionFacts {
 
     // MARK: Tables
 
-    static func sequence(_ name: TableRange.Name) -> Part {
+    static func sequence(_ name: TableRange.Name) -> Select {
         (
             TableRange.literal("table \(name.description): sequence"),
             """
             CONCAT_WS(' ', 'START', start_value, 'INCREMENT', increment, 'MINVALUE', minimum_value, \
             'MAXVALUE', maximum_value, 'CACHE', cache_size, IF(cycle_option, 'CYCLE', NULL))
-            """, SQLSession.quoted(name.schema) + "." + SQLSession.quoted(name.table)
+            """, name.quoted
         )
     }
 
-    static func tables(_ range: TableRange) -> [Part] {
+    static func tables(_ range: TableRange) -> [Select] {
         let name = "'table ', TABLE_SCHEMA, '.', TABLE_NAME"
         func source(_ table: String) -> String { "information_schema.\(table) WHERE \(range.condition())" }
         return [
@@ -187,5 +187,96 @@ enum DefinitionFacts {
                 """, source("VIEWS")
             ),
         ]
+    }
+}
+
+/// The statements that read definitions. Those that store checksums can be replicated: then each server reads its own at the same
+/// position in the log.
+extension DefinitionScope {
+    /// The scopes that cover a whole server, except for the options of sequences.
+    static let all: [DefinitionScope] = [
+        .accounts(except: []), .routines, .databases, .tables(TableRange()),
+    ]
+
+    /// Whether these definitions live in system tables, which the checksum statement locks. Other definitions can
+    /// change between the leader's read and the statement's position in the log.
+    package var isExact: Bool {
+        switch self {
+        case .accounts, .routines: true
+        case .databases, .tables, .sequences: false
+        }
+    }
+
+    /// Groups the buckets of these checksums so that each group has at most `limit` definitions, or one bucket.
+    package static func batches(of sums: some Sequence<TableCheck>, limit: Int) -> [[Int]] {
+        let sizes = Dictionary(
+            sums.compactMap { sum in Int(sum.item).map { ($0, Int(sum.rows) ?? 0) } }, uniquingKeysWith: max)
+        var batches: [[Int]] = []
+        var room = 0
+        for (bucket, size) in sizes.sorted(by: { $0.key < $1.key }) {
+            if batches.isEmpty || size > room {
+                batches.append([])
+                room = limit
+            }
+            batches[batches.count - 1].append(bucket)
+            room -= size
+        }
+        return batches
+    }
+
+    // MARK: Statements
+
+    /// The length of the `item` column in the checksum table.
+    static let itemMax = 255
+    static let buckets = 256
+    private static let checksum = "CRC32(CONCAT_WS('\\n', name, text))"
+
+    /// A statement that stores one checksum over all definitions of the scope.
+    package func checksum(run: String, item: String) -> String {
+        """
+        INSERT INTO \(ComparedTable.results) SELECT '\(run)', '\(item)', COUNT(*), \
+        COALESCE(BIT_XOR(\(Self.checksum)), 0) FROM (\(facts)) AS facts
+        """
+    }
+
+    /// A statement that hashes the definitions into buckets by name, and stores one checksum per bucket.
+    package func checksums(run: String) -> String { stored(bucketChecksums, run: run) }
+
+    /// A statement that stores the definitions in these buckets, each truncated to ``itemMax`` characters.
+    package func list(_ buckets: [Int], run: String) -> String { stored(list(buckets), run: run) }
+
+    private func stored(_ query: String, run: String) -> String {
+        "INSERT INTO \(ComparedTable.results) SELECT '\(run)', \(query.dropFirst("SELECT ".count))"
+    }
+
+    /// A query for the count and checksum of the definitions in each hash bucket.
+    package var bucketChecksums: String {
+        """
+        SELECT CRC32(name) % \(Self.buckets) AS bucket, COUNT(*), BIT_XOR(\(Self.checksum)) \
+        FROM (\(facts)) AS facts GROUP BY bucket
+        """
+    }
+
+    /// A query for the definitions in these hash buckets.
+    package func list(_ buckets: [Int]) -> String {
+        """
+        SELECT LEFT(CONVERT(CONCAT(name, '\\n', COALESCE(text, '')) USING utf8mb4), \(Self.itemMax)) COLLATE utf8mb4_bin AS fact, \
+        COUNT(*), BIT_XOR(\(Self.checksum)) FROM (\(facts)) AS facts \
+        WHERE CRC32(name) % \(Self.buckets) IN (\(buckets.map(String.init).joined(separator: ", "))) GROUP BY fact
+        """
+    }
+
+    /// A query for the name and text of each definition in the scope.
+    var facts: String {
+        let parts =
+            switch self {
+            case .accounts(let users): DefinitionQueries.accounts(except: users)
+            case .routines: DefinitionQueries.routines
+            case .databases: DefinitionQueries.databases
+            case .tables(let range): DefinitionQueries.tables(range)
+            case .sequences(let names): names.map(DefinitionQueries.sequence)
+            }
+        return parts.map { "SELECT \($0.name) AS name, \($0.text) AS text FROM \($0.source)" }
+            .joined(separator: " UNION ALL ")
     }
 }

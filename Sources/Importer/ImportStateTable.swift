@@ -1,9 +1,10 @@
 import ClusterCore
+import DataTransfer
 import Foundation
 import MariaDBClient
 
 /// The replicated one-row table that holds an import's state, so that a new leader can resume it.
-enum ImportTable {
+enum ImportStateTable {
     struct State: Sendable, Equatable {
         var record: ImportRecord
         /// The source's GTID position that the cluster has applied.
@@ -16,23 +17,14 @@ enum ImportTable {
         var notes: [String] = []
         /// The databases that the import has created.
         var databases: [String] { record.databases }
-
-        init(record: ImportRecord) { self.record = record }
     }
 
     private static let name = "mysql.wolfscale_import"
 
     /// - Returns: nil if there was never an import, or it was aborted.
     static func load(_ session: SQLSession) throws(SQLError) -> State? {
-        let rows: [[String?]]
-        do throws(SQLError) {
-            rows = try session.query("SELECT record, position, unfinished, copy_end, notes FROM \(name) WHERE id = 1")
-                .rows
-        } catch {
-            if error.errno == 1146 { return nil }
-            throw error
-        }
-        guard let row = rows.first, let text = row[0] else { return nil }
+        let query = "SELECT record, position, unfinished, copy_end, notes FROM \(name) WHERE id = 1"
+        guard let row = try session.rowsIfTableExists(query)?.first, let text = row[0] else { return nil }
         do {
             let record = try JSONDecoder().decode(ImportRecord.self, from: Data(text.utf8))
             var state = State(record: record)
@@ -53,7 +45,7 @@ enum ImportTable {
     }
 
     /// Updates the import's record without changing its position.
-    static func note(_ record: ImportRecord, _ session: SQLSession) throws(SQLError) {
+    static func update(_ record: ImportRecord, _ session: SQLSession) throws(SQLError) {
         _ = try session.execute("UPDATE \(name) SET record = ? WHERE id = 1", [.string(try text(record))])
     }
 
@@ -76,7 +68,7 @@ enum ImportTable {
         notes.map { $0.replacing("\n", with: " ") }.joined(separator: "\n")
     }
 
-    static func note(_ notes: [String], _ session: SQLSession) throws(SQLError) {
+    static func update(_ notes: [String], _ session: SQLSession) throws(SQLError) {
         _ = try session.execute("UPDATE \(name) SET notes = ? WHERE id = 1", [.string(text(notes))])
     }
 
@@ -91,11 +83,11 @@ enum ImportTable {
         try session.query("DROP TABLE IF EXISTS \(name)")
     }
 
-    static func note(position: GTIDPosition, _ session: SQLSession) throws(SQLError) {
+    static func update(position: GTIDPosition, _ session: SQLSession) throws(SQLError) {
         try session.query("UPDATE \(name) SET position = '\(position)', unfinished = NULL WHERE id = 1")
     }
 
-    static func note(unfinished gtid: GTID, _ session: SQLSession) throws(SQLError) {
+    static func update(unfinished gtid: GTID, _ session: SQLSession) throws(SQLError) {
         // The statements of the source may have switched autocommit off.
         try session.query("START TRANSACTION")
         try session.query("UPDATE \(name) SET unfinished = '\(gtid)' WHERE id = 1")
@@ -123,8 +115,6 @@ struct ImportRecord: Codable, Sendable, Equatable {
     var hasStoppedEvents: Bool?
     /// Why the last requested cutover failed.
     var failure: String?
-
-    init(source: ImportSource) { self.source = source }
 }
 
 struct ImportError: Error, CustomStringConvertible, Equatable {

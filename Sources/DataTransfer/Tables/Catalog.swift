@@ -1,0 +1,69 @@
+import MariaDBClient
+
+/// Recognises the built-in databases and accounts that every server has, and that copies skip.
+package enum BuiltInObjects {
+    private static let databases: Set = ["mysql", "sys", "information_schema", "performance_schema"]
+
+    /// The server lists other folders of its data directory, such as `lost+found`, with the prefix `#mysql50#`.
+    package static func isDatabase(_ name: String) -> Bool {
+        databases.contains(name.lowercased()) || name.hasPrefix("#mysql50#")
+    }
+
+    package static func isAccount(user: String, host: String) -> Bool {
+        switch user.lowercased() {
+        case "root": ["localhost", "127.0.0.1", "::1"].contains(host.lowercased())
+        case "mysql", "mariadb.sys": host.lowercased() == "localhost"
+        case "wolfscale_agent", "wolfscale_import", "public": true
+        default: false
+        }
+    }
+
+    /// Whether an account is built in. The role `PUBLIC` does not count, because its privileges belong to the
+    /// applications.
+    package static func isLocalAccount(user: String, host: String) -> Bool {
+        user.lowercased() != "public" && isAccount(user: user, host: host)
+    }
+}
+
+extension SQLSession {
+    /// The sorted names of all databases except the system ones.
+    package func applicationDatabases() throws(SQLError) -> [String] {
+        try query("SELECT SCHEMA_NAME FROM information_schema.SCHEMATA ORDER BY 1").rows.compactMap { $0[0] }
+            .filter { !BuiltInObjects.isDatabase($0) }
+    }
+}
+
+/// A table, view or sequence as `information_schema.TABLES` lists it.
+package struct CatalogTable {
+    package var schema: String
+    package var name: String
+    /// The server's estimate of the size of the rows.
+    package var bytes: UInt64
+    package var engine = ""
+    var type = ""
+    /// When the table was created or last altered.
+    var createdAt = ""
+
+    package var isView: Bool { type == "VIEW" }
+    package var isSequence: Bool { type == "SEQUENCE" }
+    package var isVersioned: Bool { type == "SYSTEM VERSIONED" }
+    package var description: String { "\(schema).\(name)" }
+    package var quoted: String { SQLSession.quoted(schema) + "." + SQLSession.quoted(name) }
+    /// A text that changes when the table is altered or replaced.
+    package var identity: String { "\(quoted) \(engine) \(createdAt)" }
+
+    /// Lists everything outside the system databases, sorted by name.
+    package static func all(_ session: SQLSession) throws(SQLError) -> [CatalogTable] {
+        try session.query(
+            """
+            SELECT TABLE_SCHEMA, TABLE_NAME, DATA_LENGTH, ENGINE, TABLE_TYPE, CREATE_TIME \
+            FROM information_schema.TABLES ORDER BY 1, 2
+            """
+        ).rows.compactMap { row in
+            guard let schema = row[0], let name = row[1], !BuiltInObjects.isDatabase(schema) else { return nil }
+            return CatalogTable(
+                schema: schema, name: name, bytes: row[2].flatMap { UInt64($0) } ?? 0, engine: row[3] ?? "",
+                type: row[4] ?? "", createdAt: row[5] ?? "")
+        }
+    }
+}

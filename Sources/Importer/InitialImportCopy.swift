@@ -1,0 +1,233 @@
+import ClusterCore
+import DataTransfer
+import Foundation
+import MariaDBClient
+import Platform
+import Probes
+
+/// Copies the source's data with several parallel `mariadb-dump` processes that all see the same snapshot.
+///
+/// They start during a brief global read lock on the source. Each reports its binlog position, which reveals one that
+/// started too late.
+struct InitialImportCopy {
+    let settings: ImportWorker.Settings
+    let scope: ImportScope
+    let programs: ImportSubprocesses
+    let progress: ImportProgress
+
+    private static let streams = 4
+    /// The limit for acquiring the source's global read lock, and again for holding it. Its clients are blocked
+    /// meanwhile.
+    private static let lockSeconds = 2
+
+    /// Copies tables, programs and accounts. Records in `state` the databases, and the position from which to follow
+    /// the source.
+    func run(_ state: inout ImportStateTable.State, _ leader: SQLSession) throws {
+        let session = try SQLSession(settings.source)
+        defer { session.close() }
+        // Drop the databases of an earlier, interrupted copy.
+        for name in state.databases { try leader.query("DROP DATABASE IF EXISTS \(SQLSession.quoted(name))") }
+        let databases = try session.applicationDatabases().filter(scope.includes)
+        state.record.databases = databases
+        try ImportStateTable.update(state.record, leader)
+        let tables = try self.tables(session)
+        progress.update { $0.totalBytes = tables.reduce(0) { $0 + $1.bytes } }
+        state.position = try copy(tables, databases, session)
+        guard try self.tables(session).map(\.identity) == tables.map(\.identity) else {
+            throw ImportError("tables were created, altered or dropped at the source during the copy; it begins again")
+        }
+        progress.update { $0.step = "copying triggers, routines, views and accounts" }
+        try SchemaObjectImporter(source: session, settings.administration, scope, progress).copyAll()
+        state.copyEnd = try ImportSource.position(session)
+    }
+
+    // MARK: Tables
+
+    private func tables(_ session: SQLSession) throws(SQLError) -> [CatalogTable] {
+        try CatalogTable.all(session).filter { scope.includes($0.schema) }
+    }
+
+    /// Copies the rows of tables with FLOAT columns, which `mariadb-dump` would round to six digits.
+    func copyRows(of tables: [CatalogTable], from snapshot: SQLSession) throws {
+        var login = settings.cluster
+        login.initStatements.append("SET SESSION autocommit = 1")
+        let writer = try InsertSession(login)
+        defer { writer.close() }
+        try snapshot.query("SET SESSION character_set_results = binary")
+        for table in tables {
+            let reader = TableRows(schema: table.schema, name: table.name, isVersioned: false)
+            try reader.read(snapshot, into: table.quoted) { statement in
+                try writer.write(statement)
+                progress.update { $0.copiedBytes += UInt64(statement.count) }
+            }
+            guard table.isVersioned else { continue }
+            progress.note("the history of \(table.description) was left out, because it has FLOAT columns")
+        }
+    }
+
+    /// Balances the tables over `count` streams: largest first, each to the stream with the fewest bytes.
+    static func divide(_ tables: [CatalogTable], into count: Int) -> [[CatalogTable]] {
+        var parts = [[CatalogTable]](repeating: [], count: count)
+        var sums = [UInt64](repeating: 0, count: count)
+        for table in tables.sorted(by: { ($1.bytes, $0.schema, $0.name) < ($0.bytes, $1.schema, $1.name) }) {
+            let least = sums.indices.min { (sums[$0], $0) < (sums[$1], $1) } ?? 0
+            parts[least].append(table)
+            sums[least] += table.bytes + 1
+        }
+        return parts.filter { !$0.isEmpty }
+    }
+
+    /// Copies the tables, and returns the source's GTID position at the snapshot.
+    private func copy(_ tables: [CatalogTable], _ databases: [String], _ session: SQLSession) throws -> GTIDPosition {
+        // There is always a first stream, because it also creates the databases that have no tables.
+        var parts = Self.divide(tables.filter { !$0.isView }, into: Self.streams)
+        if parts.isEmpty { parts = [[]] }
+        // MariaDB can dump the history of system-versioned tables since 10.11.
+        let keepsHistory = (ServerVersion(session.serverVersion)?.series).map { $0 >= .init(10, 11) } ?? false
+        let query = "SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.COLUMNS WHERE DATA_TYPE = 'float'"
+        let floatTables = Set(try session.query(query).rows)
+        func hasFloats(_ table: CatalogTable) -> Bool {
+            !table.isView && floatTables.contains([table.schema, table.name])
+        }
+        let commands = try parts.enumerated().map { index, part -> [String] in
+            let own = Set(part.map(\.description))
+            let options = try programs.dumpOptions(
+                "stream-\(index)", leavingOut: tables.map(\.description).filter { !own.contains($0) },
+                leavingOutRows: part.filter(hasFloats).map(\.description))
+            let names = databases.filter { name in index == 0 || part.contains { $0.schema == name } }
+            return [
+                "mariadb-dump", options, "--single-transaction", "--master-data=2", "--skip-lock-tables",
+                "--skip-add-locks", "--hex-blob", "--skip-disable-keys", "--skip-triggers",
+            ] + (keepsHistory ? ["--dump-history", "--databases"] : ["--databases"]) + names
+        }
+        let (offset, position, snapshot, dumps) = try begin(commands, session)
+        defer { snapshot.close() }
+        for dump in dumps { try dump.loading.join() }
+        guard try dumps.allSatisfy({ try $0.header.join().offset == offset }) else {
+            throw ImportError("the source was too busy to begin all parts of the copy at once")
+        }
+        try copyRows(of: tables.filter(hasFloats), from: snapshot)
+        return position
+    }
+
+    /// Starts the dumps under a global read lock. Returns the source's binlog position, and a snapshot at that
+    /// position.
+    private func begin(
+        _ commands: [[String]], _ session: SQLSession
+    ) throws -> (offset: String, GTIDPosition, snapshot: SQLSession, [DumpPipeline]) {
+        progress.update { $0.step = "waiting for a lock at the source" }
+        try session.query("SET SESSION lock_wait_timeout = \(Self.lockSeconds)")
+        do throws(SQLError) { try session.query("FLUSH TABLES WITH READ LOCK") } catch {
+            throw ImportError("a long statement at the source keeps the copy from beginning: \(error.message)")
+        }
+        defer {
+            // If UNLOCK fails, closing the session releases the lock.
+            do throws(SQLError) { try session.query("UNLOCK TABLES") } catch { session.close() }
+        }
+        let position = try ImportSource.position(session)
+        let row = try session.query("SHOW MASTER STATUS").rows.first ?? []
+        guard row.count > 1, let file = row[0], let offset = row[1] else {
+            throw ImportError("the source does not report its binlog position")
+        }
+        let snapshot = try ImportSource.snapshot(settings.source)
+        let dumps = try commands.map { try DumpPipeline($0, programs, progress) }
+        let deadline = ContinuousClock.now + .seconds(Self.lockSeconds)
+        while !dumps.allSatisfy({ $0.header.isFinished() }), ContinuousClock.now < deadline { usleep(5_000) }
+        progress.update { $0.step = "copying" }
+        return ("\(file):\(offset)", position, snapshot, dumps)
+    }
+}
+
+/// Pipes the output of one `mariadb-dump` into a `mariadb` client that is connected to the cluster.
+private struct DumpPipeline {
+    /// Reads the start of the dump, until that reports the binlog position of its snapshot as `file:offset`.
+    let header: WorkerThread<(bytes: [UInt8], offset: String?)>
+    /// Writes the whole dump to the cluster, once the header has been read.
+    let loading: WorkerThread<Void>
+
+    init(_ command: [String], _ programs: ImportSubprocesses, _ progress: ImportProgress) throws {
+        let (dump, output) = try programs.startReading(command)
+        header = WorkerThread("import-copy") {
+            var bytes: [UInt8] = []
+            while bytes.count < 1 << 20, case let chunk = try output.read(upTo: 1 << 16), !chunk.isEmpty {
+                bytes += chunk
+                let text = String(decoding: bytes, as: UTF8.self)
+                if let match = text.firstMatch(of: /MASTER_LOG_FILE='([^']+)', MASTER_LOG_POS=([0-9]+);/) {
+                    return (bytes, "\(match.1):\(match.2)")
+                }
+            }
+            return (bytes, nil)
+        }
+        loading = WorkerThread("import-copy") { [header] in
+            defer { output.close() }
+            var chunk = try header.join().bytes
+            var children = [dump]
+            do {
+                let (client, input) = try programs.startClient()
+                defer { input.close() }
+                children.append(client)
+                while !chunk.isEmpty {
+                    try input.write(chunk)
+                    progress.update { $0.copiedBytes += UInt64(chunk.count) }
+                    chunk = try output.read(upTo: 1 << 18)
+                }
+            } catch {
+                for child in children { programs.end(child) }
+                throw error is Descriptor.Failure ? ImportError("the copy failed: \(programs.lastError)") : error
+            }
+            try programs.finish(children)
+        }
+    }
+}
+
+/// Imports accounts, triggers, routines, views and events. An object that the cluster rejects is reported, and does not
+/// fail the import.
+struct SchemaObjectImporter {
+    let source: SQLSession
+    /// A session with administrative privileges on the leader.
+    let cluster: SQLSession
+    let scope: ImportScope
+    let progress: ImportProgress
+
+    init(source: SQLSession, _ administration: SQLConfiguration, _ scope: ImportScope, _ progress: ImportProgress)
+        throws
+    {
+        (self.source, self.scope, self.progress) = (source, scope, progress)
+        cluster = try SQLSession(administration)
+        try ImportStateTable.requireLeader(cluster)
+    }
+
+    private var reader: ObjectReader { ObjectReader(source: source, includes: scope.includes, note: note) }
+
+    func copyAll() throws(SQLError) {
+        var items: [DatabaseObject] = []
+        if scope.databases == nil {
+            items = try reader.accounts { statement, name throws(SQLError) in
+                if try existsDifferently(statement, name) {
+                    progress.note("\(name) exists in the cluster already, and keeps its password there")
+                }
+            }
+        }
+        items += try reader.programs()
+        try ObjectWriter(cluster: cluster, note: note).create(items)
+    }
+
+    /// Creates the source's scheduled events, which then start to run in the cluster.
+    func copyEvents() throws(SQLError) {
+        try ObjectWriter(cluster: cluster, note: note).create(try reader.events())
+    }
+
+    private func note(_ name: String, _ error: SQLError) {
+        progress.note("not taken over: \(name): \(error.message)")
+    }
+
+    private func existsDifferently(_ statement: String, _ name: String) throws(SQLError) -> Bool {
+        do throws(SQLError) {
+            return try cluster.query("SHOW CREATE USER \(name)").scalar != statement
+        } catch {
+            // A server error means that the cluster has no such account.
+            guard error.kind == .server else { throw error }
+            return false
+        }
+    }
+}
