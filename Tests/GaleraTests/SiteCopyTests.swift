@@ -1,5 +1,8 @@
 import ClusterCore
 import Foundation
+import LabSupport
+import MariaDBClient
+import Platform
 import Testing
 
 @testable import DataTransfer
@@ -50,6 +53,30 @@ import Testing
         #expect(throws: CopyError.self) { try SiteCopyFrame.read(from: Bytes([67, 255, 255, 255, 255])) }
         #expect(throws: CopyError.self) { try SiteCopyFrame.read(from: Bytes([67, 0, 0, 0, 2, 1, 2])) }
         #expect(throws: CopyError.self) { try SiteCopyRequest.read(from: Bytes([UInt8](repeating: 32, count: 5_000))) }
+    }
+
+    @Test func aCopyBetweenTwoServersResumesAfterAnOutage() async throws {
+        try await MariaDBServer.withServer(id: 1, options: ["--log-bin=binlog"]) { source in
+            try await MariaDBServer.withServer(id: 2, options: []) { target in
+                _ = try await source.sql(
+                    """
+                    CREATE DATABASE shop; CREATE TABLE shop.a SELECT seq FROM shop.seq_1_to_5000; \
+                    CREATE TABLE shop.b ENGINE=Aria SELECT 7 AS n; \
+                    CREATE VIEW shop.v AS SELECT SUM(n) AS total FROM shop.a, shop.b
+                    """)
+                try await BlockingThread.run("test") { [from = source.login(), to = target.login()] in
+                    var stream: [UInt8] = []
+                    try SiteCopyReader(from).run { stream += try $0.encoded() }
+                    let writer = try SiteCopyWriter(to: to, of: [to])
+                    defer { writer.close() }
+                    try writer.receive(from: Bytes(stream.prefix(stream.count / 2)))
+                    #expect(!writer.progress.isComplete)
+                    try writer.receive(from: Bytes(stream.dropFirst(Int(writer.progress.receivedBytes))))
+                    #expect(writer.progress.isComplete && writer.progress.leftOut.isEmpty)
+                }
+                #expect(try await target.value("SELECT total FROM shop.v") == "35000")
+            }
+        }
     }
 
     /// Else it would run at both sites.

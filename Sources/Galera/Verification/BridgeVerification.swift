@@ -49,7 +49,7 @@ package final class BridgeVerification: RowComparison, NodeComponent {
         guard request.repair != true else {
             throw .refused(
                 reason:
-                    "a bridge repairs no rows by itself; /usr/share/doc/wolfscale/docs/verify.md says how you correct them"
+                    "a bridge repairs no rows automatically; see /usr/share/doc/wolfscale/docs/verify.md"
             )
         }
         guard case .sourcing(.running, _) = bridge.bridge.state, !cluster.otherSites.isEmpty else {

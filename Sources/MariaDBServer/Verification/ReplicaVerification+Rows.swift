@@ -12,7 +12,7 @@ extension ReplicaVerification {
     func compareAll(only: String?) async throws {
         let checks = ReplicatedChecksums(environment, driver, name: "verification")
         defer { checks.close() }
-        checks.onAbsent = { [verifier] id in verifier.skip("\(id) was away or too far behind") }
+        checks.onAbsent = { [verifier] id in verifier.skip("\(id) was offline or too far behind") }
         try await checks.prepare()
         try await checks.clear()
         var found = false
