@@ -1,6 +1,8 @@
 import ClusterCore
 import Foundation
-import Synchronization
+import LabSupport
+import MariaDBClient
+import Platform
 import Testing
 
 @testable import DataTransfer
@@ -18,7 +20,7 @@ import Testing
     }
 
     private static let frames: [SiteCopyFrame] = [
-        .beginning(SiteCopyBeginning(position: GTIDState("1-101-7") ?? GTIDState(), bytes: 12)),
+        .beginning(SiteCopyHeader(position: GTIDState("1-101-7") ?? GTIDState(), bytes: 12)),
         .objects([DatabaseObject(name: "table a.b", statement: "CREATE TABLE b (i INT)", settings: ["USE a"])]),
         .rows(Array("INSERT INTO a.b VALUES (1)".utf8)), .localRows([0, 255, 39, 92]), .end(notes: ["a view"]),
         .failed("no node"),
@@ -28,6 +30,17 @@ import Testing
         let source = Bytes(try Self.frames.flatMap { try $0.encoded() })
         for frame in Self.frames { #expect(try SiteCopyFrame.read(from: source)?.frame == frame) }
         #expect(try SiteCopyFrame.read(from: source) == nil)
+    }
+
+    /// Sites with different releases must understand each other.
+    @Test func theBytesOfFramesDoNotChange() throws {
+        let pinned: [(SiteCopyFrame, String)] = [
+            (.objects([]), "420000000b28b52ffd20021100005b5d"), (.rows([1, 2]), "430000000b28b52ffd20021100000102"),
+            (.localRows([1, 2]), "440000000b28b52ffd20021100000102"),
+            (.end(notes: []), "450000000b28b52ffd20021100005b5d"), (.failed("no"), "460000000b28b52ffd20021100006e6f"),
+        ]
+        for (frame, bytes) in pinned { #expect(try frame.encoded().hex == bytes) }
+        #expect(try Self.frames[0].encoded().first == 0x41)
     }
 
     @Test func aFrameThatWasCutIsNoFrame() throws {
@@ -42,40 +55,28 @@ import Testing
         #expect(throws: CopyError.self) { try SiteCopyRequest.read(from: Bytes([UInt8](repeating: 32, count: 5_000))) }
     }
 
-    @Test func theSpoolGoesOnFromAnyOffsetAfterACut() throws {
-        let spool = try SiteCopySpool(in: NSTemporaryDirectory(), unsentBytesMax: 1 << 20)
-        let bytes = (0..<100_000).map { UInt8(truncatingIfNeeded: $0 &* 31) }
-        try spool.append(bytes)
-        spool.complete()
-        for offset in [0, 1, 50_000, 99_999] {
-            #expect(try spool.read(from: UInt64(offset), upTo: 1 << 20) == Array(bytes[offset...]))
-        }
-        spool.sent(through: 100_000)
-        #expect(try spool.read(from: 10, upTo: 5) == Array(bytes[10..<15]), "it may be lost on the way")
-        #expect(try spool.read(from: 100_000, upTo: 5) == [], "the end")
-        #expect(try spool.read(from: 100_001, upTo: 5) == nil)
-    }
-
-    @Test func theServerIsNotReadOnWhileTooMuchWaitsForTheLine() throws {
-        let spool = try SiteCopySpool(in: NSTemporaryDirectory(), unsentBytesMax: 10)
-        let written = Mutex(0)
-        let writer = Thread {
-            do {
-                for count in 1...3 {
-                    try spool.append([UInt8](repeating: 1, count: 11))
-                    written.withLock { $0 = count }
+    @Test func aCopyBetweenTwoServersResumesAfterAnOutage() async throws {
+        try await MariaDBServer.withServer(id: 1, options: ["--log-bin=binlog"]) { source in
+            try await MariaDBServer.withServer(id: 2, options: []) { target in
+                _ = try await source.sql(
+                    """
+                    CREATE DATABASE shop; CREATE TABLE shop.a SELECT seq FROM shop.seq_1_to_5000; \
+                    CREATE TABLE shop.b ENGINE=Aria SELECT 7 AS n; \
+                    CREATE VIEW shop.v AS SELECT SUM(n) AS total FROM shop.a, shop.b
+                    """)
+                try await BlockingThread.run("test") { [from = source.login(), to = target.login()] in
+                    var stream: [UInt8] = []
+                    try SiteCopyReader(from).run { stream += try $0.encoded() }
+                    let writer = try SiteCopyWriter(to: to, of: [to])
+                    defer { writer.close() }
+                    try writer.receive(from: Bytes(stream.prefix(stream.count / 2)))
+                    #expect(!writer.progress.isComplete)
+                    try writer.receive(from: Bytes(stream.dropFirst(Int(writer.progress.receivedBytes))))
+                    #expect(writer.progress.isComplete && writer.progress.leftOut.isEmpty)
                 }
-            } catch { Issue.record(error) }
-            spool.complete()
+                #expect(try await target.value("SELECT total FROM shop.v") == "35000")
+            }
         }
-        writer.start()
-        #expect(try spool.read(from: 0, upTo: 100)?.count == 11)
-        #expect(written.withLock { $0 } <= 1)
-        spool.sent(through: 11)
-        #expect(try spool.read(from: 11, upTo: 100)?.count == 11)
-        spool.sent(through: 22)
-        #expect(try spool.read(from: 22, upTo: 100)?.count == 11)
-        #expect(try spool.read(from: 33, upTo: 100) == [])
     }
 
     /// Else it would run at both sites.

@@ -1,24 +1,19 @@
-import Foundation
 import MariaDBClient
 
-/// A table as the comparison sees it: checksums over ranges of its primary key.
+/// A table's columns and primary key. Builds the statements that checksum ranges of its rows.
 package struct ComparedTable: Codable, Sendable, Equatable {
     struct KeyColumn: Codable, Sendable, Equatable {
         var name: String
-        /// Written as hexadecimal digits.
+        /// Whether the column's values must be written as hexadecimal literals.
         var isBinary: Bool
 
-        init(name: String, isBinary: Bool) {
-            self.name = name
-            self.isBinary = isBinary
-        }
-
         fileprivate var quoted: String { SQLSession.quoted(name) }
-        /// An expression that gives the value as a literal.
+        /// An SQL expression that returns the column's value as a literal.
         fileprivate var literal: String { isBinary ? "CONCAT('0x', HEX(\(quoted)))" : "QUOTE(\(quoted))" }
     }
 
-    /// From the key after `after` to `through`, as literals; nil: without a bound.
+    /// The primary keys above `after`, up to and including `through`. Each bound is a list of SQL literals; nil means
+    /// unbounded.
     package struct Range: Codable, Sendable, Equatable {
         package var after: [String]?
         package var through: [String]?
@@ -27,37 +22,42 @@ package struct ComparedTable: Codable, Sendable, Equatable {
             self.after = after
             self.through = through
         }
+
+        /// The keys to report for a range that differs: those `found`, or its bounds as `4711…4800` if they are unknown.
+        package func keys(found: [String]?) -> [String] {
+            let bounds = [after, through].map { ($0 ?? []).joined(separator: ",").filter { $0 != "'" } }
+            return found ?? [bounds.joined(separator: "…")]
+        }
     }
 
-    /// Where the checksums are: each server computes its own, because the statement is replicated as it is.
+    /// The table that stores checksums. Each server computes its own, because the INSERT is replicated as a statement.
     package static let results = "mysql.wolfscale_checks"
 
     package var schema: String
     package var name: String
     var columns: [String]
     var key: [KeyColumn]
-    /// Of the columns, those of type FLOAT.
+    /// The names of the FLOAT columns.
     var floats: Set<String> = []
-
-    init(schema: String, name: String, columns: [String], key: [KeyColumn]) {
-        self.schema = schema
-        self.name = name
-        self.columns = columns
-        self.key = key
-    }
 
     package var description: String { "\(schema).\(name)" }
     private var quoted: String { SQLSession.quoted(schema) + "." + SQLSession.quoted(name) }
 
     // MARK: Statements
 
-    /// The last key of the next `rows` rows.
-    package func boundary(of range: Range, rows: Int) -> String {
+    /// A query for the key of the range's row number `rows`. It returns nothing if the range has fewer rows.
+    func boundary(of range: Range, rows: Int) -> String {
         let order = key.map(\.quoted).joined(separator: ", ")
         return """
             SELECT \(key.map(\.literal).joined(separator: ", ")) FROM \(quoted) FORCE INDEX (PRIMARY) \
             WHERE \(condition(range)) ORDER BY \(order) LIMIT \(rows - 1), 1
             """
+    }
+
+    /// The part of `range` that holds its first `rows` rows; all of it if it has fewer.
+    package func prefix(_ rows: Int, of range: Range, _ session: SQLSession) throws(SQLError) -> Range {
+        let end = try session.query(boundary(of: range, rows: rows)).rows.first?.compactMap { $0 }
+        return Range(after: range.after, through: end ?? range.through)
     }
 
     package func checksum(of range: Range, run: String, item: String) -> String {
@@ -67,7 +67,7 @@ package struct ComparedTable: Codable, Sendable, Equatable {
         """
     }
 
-    /// One result for each row, called by its key.
+    /// A statement that stores one checksum for each row of the range, named after the row's key.
     package func rows(of range: Range, run: String) -> String {
         """
         INSERT INTO \(Self.results) SELECT '\(run)', \(rowName), 1, \(rowChecksum) \
@@ -81,7 +81,7 @@ package struct ComparedTable: Codable, Sendable, Equatable {
         return "LEFT(CONCAT_WS(',', \(names)), 250)"
     }
 
-    /// For servers whose rows are seen as of the same transaction: gives the checksum, and stores nothing.
+    /// A query that returns the range's checksum without storing it. Use it on snapshots of the same transaction.
     package func sum(of range: Range) -> String {
         """
         SELECT '', COUNT(*), COALESCE(BIT_XOR(\(rowChecksum)), 0) \
@@ -89,7 +89,7 @@ package struct ComparedTable: Codable, Sendable, Equatable {
         """
     }
 
-    /// The same for each of the first rows.
+    /// A query for the key and checksum of each of the range's first `rowsMax` rows.
     package func sums(of range: Range, rowsMax: Int) -> String {
         """
         SELECT \(rowName), 1, \(rowChecksum) FROM \(quoted) FORCE INDEX (PRIMARY) WHERE \(condition(range)) \
@@ -97,11 +97,11 @@ package struct ComparedTable: Codable, Sendable, Equatable {
         """
     }
 
-    /// Over all rows, for two servers that stand at the same transaction.
+    /// A query for the row count and checksum of the whole table.
     package var wholeChecksum: String { "SELECT COUNT(*), COALESCE(BIT_XOR(\(rowChecksum)), 0) FROM \(quoted)" }
 
-    /// By column, so that NULL, and columns in different character sets, are no trouble. CRC32 is linear: without the factor, the same
-    /// change in two rows would not show in the XOR of their checksums.
+    /// An SQL expression for a row's checksum. Hashing each column separately copes with NULL and with mixed character
+    /// sets. CRC32 is linear: without the factor, the same change in two rows would cancel out in the XOR.
     private var rowChecksum: String {
         let parts = columns.map { column in
             let name = SQLSession.quoted(column)
@@ -124,7 +124,8 @@ package struct ComparedTable: Codable, Sendable, Equatable {
         return both.isEmpty ? "TRUE" : both.joined(separator: " AND ")
     }
 
-    /// `a > 1 OR (a = 1 AND b > 2)`: the server finds such ranges by the index, and row values not always.
+    /// Expands a key comparison to `a > 1 OR (a = 1 AND b > 2)`. With `(a, b) > (1, 2)`, the server may not use the
+    /// index.
     private func compare(_ values: ArraySlice<String>, _ index: Int, _ sign: String, isInclusive: Bool) -> String {
         guard let value = values.first else { return "TRUE" }
         let column = key[index].quoted
@@ -133,22 +134,25 @@ package struct ComparedTable: Codable, Sendable, Equatable {
         return
             "\(column) \(sign) \(value) OR (\(column) = \(value) AND (\(compare(rest, index + 1, sign, isInclusive: isInclusive))))"
     }
+}
 
-    // MARK: Finding them
+// MARK: Listing tables
 
-    package struct Found: Sendable {
+extension ComparedTable {
+    package struct Inventory: Sendable {
         package var tables: [ComparedTable] = []
         package var skipped: [String] = []
         /// Tables that the server cannot open, and why.
         package var unreadable: [(table: String, reason: String)] = []
     }
 
-    /// - Parameters:
-    ///   - only: `schema.table`; nil: all of them.
-    ///   - needsKey: Leaves out tables that cannot be read in ranges.
+    /// Lists the tables whose rows can be compared.
+    ///
+    /// - Parameter only: One table as `schema.table`; nil for all tables.
+    /// - Parameter needsKey: Whether to skip tables that cannot be read in primary key ranges.
     package static func find(
         only: String? = nil, needsKey: Bool = true, _ session: SQLSession
-    ) throws(SQLError) -> Found {
+    ) throws(SQLError) -> Inventory {
         var found = try find(in: TableRange(only: only.flatMap { TableRange.Name($0) }), needsKey: needsKey, session)
         if let only { found.tables.removeAll { $0.description != only } }
         return found
@@ -157,7 +161,7 @@ package struct ComparedTable: Codable, Sendable, Equatable {
     /// Each statement reads one table of `information_schema`. With joins, the server would compare all of their rows with each other.
     package static func find(
         in range: TableRange, needsKey: Bool = true, _ session: SQLSession
-    ) throws(SQLError) -> Found {
+    ) throws(SQLError) -> Inventory {
         let columns = try Dictionary(
             grouping: session.query(
                 """
@@ -173,7 +177,7 @@ package struct ComparedTable: Codable, Sendable, Equatable {
                 WHERE INDEX_NAME = 'PRIMARY' AND \(range.condition()) ORDER BY TABLE_SCHEMA, TABLE_NAME, SEQ_IN_INDEX
                 """
             ).rows, by: { TableRange.Name($0) })
-        var found = Found()
+        var found = Inventory()
         for row in try session.query(
             """
             SELECT TABLE_SCHEMA, TABLE_NAME, ENGINE FROM information_schema.TABLES \
@@ -186,7 +190,7 @@ package struct ComparedTable: Codable, Sendable, Equatable {
                 found.unreadable.append((name.description, reason))
                 continue
             }
-            // Somebody may have dropped it meanwhile.
+            // A table without columns was dropped between the queries.
             guard let columns = columns[name] else { continue }
             let table = ComparedTable(name, columns: columns, key: keys[name]?.compactMap { $0[2] } ?? [])
             let types = Dictionary(columns.map { ($0[2], $0[3] ?? "") }) { first, _ in first }
@@ -205,8 +209,7 @@ package struct ComparedTable: Codable, Sendable, Equatable {
 
     private static func whyUnreadable(_ name: TableRange.Name, _ session: SQLSession) throws(SQLError) -> String? {
         do throws(SQLError) {
-            try session.query(
-                "SELECT 1 FROM \(SQLSession.quoted(name.schema)).\(SQLSession.quoted(name.table)) LIMIT 0")
+            try session.query("SELECT 1 FROM \(name.quoted) LIMIT 0")
             return nil
         } catch {
             guard error.kind == .server else { throw error }
@@ -237,14 +240,10 @@ package struct TableCheck: Codable, Sendable, Hashable {
     package var item: String
     package var rows: String
     package var checksum: String
+}
 
-    init(item: String, rows: String, checksum: String) {
-        self.item = item
-        self.rows = rows
-        self.checksum = checksum
-    }
-
-    /// An entry in a list of names, which has no checksums.
+extension TableCheck {
+    /// Wraps a plain name, for responses that list names instead of checksums.
     package init(name: String) { self.init(item: name, rows: "", checksum: "") }
 
     package init(_ row: [String?]) {
@@ -257,13 +256,13 @@ package struct TableCheck: Codable, Sendable, Hashable {
                 "SELECT item, found, crc FROM \(ComparedTable.results) WHERE run = ? ORDER BY item", [.string(run)]
             ).rows.map(TableCheck.init)
         } catch {
-            // Without the table there are no results.
+            // A server that lacks the checksum table has no results.
             if error.errno == 1146 { return [] }
             throw error
         }
     }
 
-    /// The items that are missing in one of the lists, or differ; nil if a list was cut at `max`, so that nobody knows.
+    /// The items that differ or are missing from one list; nil if a list may have been truncated at `max`.
     package static func differing(_ one: [TableCheck], _ other: [TableCheck], max: Int) -> [String]? {
         guard one.count < max, other.count < max else { return nil }
         return Set(Set(one).symmetricDifference(other).map(\.item)).sorted()

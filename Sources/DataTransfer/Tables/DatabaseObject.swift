@@ -4,16 +4,16 @@ import MariaDBClient
 
 /// Something in a database that has no rows: an account, a trigger, a routine, a view or an event.
 package struct DatabaseObject: Codable, Equatable, Sendable {
-    /// For people.
+    /// The object's kind and name, for messages.
     package var name: String
-    /// What to run to make it, and in which settings.
+    /// The statement that creates the object. The `settings` statements must run first.
     package var statement: String
     package var settings: [String] = []
-    /// Whose account or grant it is.
+    /// For an account, role or grant, the user name that it belongs to.
     package var user: String?
-    /// The `character_set_client` with which it was created.
+    /// The `character_set_client` with which the object was created.
     var characterSet: String?
-    /// Set if its database had another collation when it was created.
+    /// Set if the database's collation has changed since the object was created.
     var databaseCollation: DatabaseCollation?
 
     struct DatabaseCollation: Codable, Equatable, Sendable {
@@ -30,11 +30,11 @@ package struct DatabaseObject: Codable, Equatable, Sendable {
     }
 }
 
-/// Makes objects.
+/// Creates accounts, triggers, routines, views and events on a server.
 package struct ObjectWriter {
-    /// An administrator's.
-    package let cluster: SQLSession
-    package let note: (_ name: String, _ error: SQLError) -> Void
+    /// A session with administrative privileges on the target server.
+    private let cluster: SQLSession
+    private let note: (_ name: String, _ error: SQLError) -> Void
 
     package init(cluster: SQLSession, note: @escaping (_ name: String, _ error: SQLError) -> Void) {
         self.cluster = cluster
@@ -44,7 +44,8 @@ package struct ObjectWriter {
     private static let readOnly: UInt32 = 1290
     private static let eventExists: UInt32 = 1537
 
-    /// Views may need other views, and grants need what they are for. So this goes through the list until nothing more succeeds.
+    /// Creates the objects. Views and grants may depend on later objects, so failures are retried until a pass makes no
+    /// progress.
     package func create(_ items: [DatabaseObject]) throws(SQLError) {
         var open = items
         while !open.isEmpty {
@@ -67,13 +68,8 @@ package struct ObjectWriter {
     private func create(_ item: DatabaseObject) throws(SQLError) {
         guard let collation = item.databaseCollation else { return try execute(item) }
         let alter = "ALTER DATABASE \(SQLSession.quoted(collation.schema)) COLLATE "
-        try cluster.query(alter + SQLSession.quoted(collation.atCreation))
-        let restore = alter + SQLSession.quoted(collation.current)
-        do throws(SQLError) { try execute(item) } catch {
-            if !cluster.isLost { try cluster.query(restore) }
-            throw error
-        }
-        try cluster.query(restore)
+        let (old, current) = (SQLSession.quoted(collation.atCreation), SQLSession.quoted(collation.current))
+        try cluster.between(alter + old, and: alter + current) { () throws(SQLError) in try execute(item) }
     }
 
     private func execute(_ item: DatabaseObject) throws(SQLError) {
@@ -90,34 +86,30 @@ package struct ObjectWriter {
                 if let converted = row.bytes(0) { bytes = Array(converted) }
             }
         }
-        try cluster.query("SET SESSION character_set_client = \(characterSet)")
-        let restore = "SET SESSION character_set_client = utf8mb4"
-        do throws(SQLError) { try cluster.query(bytes: bytes) } catch {
-            if !cluster.isLost { try cluster.query(restore) }
-            throw error
+        let set = "SET SESSION character_set_client = "
+        try cluster.between(set + characterSet, and: set + "utf8mb4") { () throws(SQLError) in
+            try cluster.query(bytes: bytes)
         }
-        try cluster.query(restore)
     }
 }
 
-/// Reads the objects of a server.
+/// Reads the definitions of a server's accounts, triggers, routines, views and events.
 package struct ObjectReader {
-    package let source: SQLSession
-    package let includes: (_ schema: String) -> Bool
-    package let note: (_ name: String, _ error: SQLError) -> Void
-    /// Whether accounts that exist where the objects go are made anew.
+    private let source: SQLSession
+    private let includes: (_ schema: String) -> Bool
+    private let note: (_ name: String, _ error: SQLError) -> Void
+    /// Whether the statements replace accounts that already exist on the target.
     package var replacesAccounts = false
     /// Whether programs keep the database collation that they were created with. The writer then alters the database for a moment.
     package var keepsDatabaseCollations = false
 
     package init(
         source: SQLSession, includes: @escaping (_ schema: String) -> Bool,
-        note: @escaping (_ name: String, _ error: SQLError) -> Void, replacesAccounts: Bool = false
+        note: @escaping (_ name: String, _ error: SQLError) -> Void
     ) {
         self.source = source
         self.includes = includes
         self.note = note
-        self.replacesAccounts = replacesAccounts
     }
 
     package func programs() throws(SQLError) -> [DatabaseObject] {
@@ -127,7 +119,7 @@ package struct ObjectReader {
             + objects("SELECT TABLE_SCHEMA, 'VIEW', TABLE_NAME FROM information_schema.VIEWS ORDER BY 1, 3")
     }
 
-    /// - Parameter table: Nil for those of all tables.
+    /// - Parameter table: The table whose triggers are read; nil for all tables.
     package func triggers(of table: TableName? = nil) throws(SQLError) -> [DatabaseObject] {
         let condition = try table.map { table throws(SQLError) in
             "WHERE EVENT_OBJECT_SCHEMA = '\(try source.escape(table.schema))' "
@@ -144,14 +136,14 @@ package struct ObjectReader {
         try objects("SELECT EVENT_SCHEMA, 'EVENT', EVENT_NAME FROM information_schema.EVENTS ORDER BY 1, 3")
     }
 
-    /// - Parameter query: Gives schema, kind and name.
+    /// - Parameter query: Returns the schema, kind and name of each object.
     private func objects(_ query: String) throws(SQLError) -> [DatabaseObject] {
         var items: [DatabaseObject] = []
         for row in try source.query(query).rows {
             guard let schema = row[0], let kind = row[1], let name = row[2], includes(schema) else { continue }
             let label = "\(kind.lowercased()) \(schema).\(name)"
             do throws(SQLError) {
-                // Names in this database are then written without it.
+                // After USE, SHOW CREATE prints names in this database without the qualifier.
                 let use = "USE \(SQLSession.quoted(schema))"
                 try source.query(use)
                 let shown =
@@ -181,18 +173,18 @@ package struct ObjectReader {
         return items
     }
 
-    /// Accounts, then what they may do.
+    /// The statements that create all accounts and roles, followed by their grants.
     ///
-    /// - Parameter look: Sees each account's definition.
+    /// - Parameter inspect: Called with each account's CREATE USER statement.
     package func accounts(
-        look: (_ statement: String, _ name: String) throws(SQLError) -> Void = { _, _ in }
+        inspect: (_ statement: String, _ name: String) throws(SQLError) -> Void = { _, _ in }
     ) throws(SQLError) -> [DatabaseObject] {
-        // Roles first: accounts are given them.
+        // Roles come first, because accounts refer to them.
         let rows = try source.query("SELECT User, Host, is_role = 'Y' FROM mysql.user ORDER BY 3 DESC, 1, 2").rows
         var accounts: [DatabaseObject] = []
         var grants: [DatabaseObject] = []
         for row in rows {
-            guard let user = row[0], let host = row[1], !user.isEmpty, !ServerOwned.isAccount(user: user, host: host)
+            guard let user = row[0], let host = row[1], !user.isEmpty, !BuiltInObjects.isAccount(user: user, host: host)
             else { continue }
             let isRole = row[2] == "1"
             let name = isRole ? SQLSession.quoted(user) : "\(SQLSession.quoted(user))@\(SQLSession.quoted(host))"
@@ -202,7 +194,7 @@ package struct ObjectReader {
                         DatabaseObject(
                             name: "role \(name)", statement: "CREATE ROLE IF NOT EXISTS \(name)", user: user))
                 } else if let statement = try source.query("SHOW CREATE USER \(name)").scalar {
-                    try look(statement, name)
+                    try inspect(statement, name)
                     let create = replacesAccounts ? "CREATE OR REPLACE USER" : "CREATE USER IF NOT EXISTS"
                     accounts.append(
                         DatabaseObject(
@@ -210,14 +202,15 @@ package struct ObjectReader {
                             user: user))
                 }
                 for row in try source.query("SHOW GRANTS FOR \(name)").rows {
-                    // Every new server gives root this one.
+                    // Every new server already grants root this PROXY privilege.
                     guard let grant = row[0], !grant.hasPrefix("GRANT PROXY ON ``@`%`") else { continue }
                     let statement = Self.withoutPassword(grant)
                     grants.append(DatabaseObject(name: statement, statement: statement, user: user))
                 }
             } catch {
                 guard error.kind == .server else { throw error }
-                // The server itself ignores accounts of host names when it looks none up.
+                // Under `skip_name_resolve`, the server ignores accounts with host names, so that error is not
+                // reported.
                 if error.errno != Self.noSuchUser { note("account \(name)", error) }
             }
         }
@@ -226,7 +219,7 @@ package struct ObjectReader {
 
     private static let noSuchUser: UInt32 = 1133
 
-    /// A grant that has the password would change that of an account in the cluster.
+    /// Removes the IDENTIFIED clause from a GRANT, which would change the password of an existing account.
     static func withoutPassword(_ grant: String) -> String {
         guard let place = grant.range(of: " IDENTIFIED ") else { return grant }
         let rest = grant[place.upperBound...]

@@ -1,11 +1,11 @@
 import ClusterCore
+import DataTransfer
 import Foundation
 
-/// What donor and receiver of a copy say to each other, over one connection.
+/// The messages between the donor and the receiver of a physical copy.
 ///
-/// The receiver sends one ``request``. The donor answers with ``begin``, many ``data``, and ``end`` or ``failed``. A connection
-/// that ends earlier has failed. On the wire each is a byte for its kind, the payload's length as u32 in network order, and the
-/// payload: JSON, except for data.
+/// The receiver sends one ``request``. The donor answers with ``begin``, many ``data``, and ``end`` or ``failed``. If
+/// the connection ends earlier, the copy has failed. Each message is one frame of a ``FrameFormat``.
 package enum CopyMessage: Equatable, Sendable {
     case request(CopyRequest)
     case begin(CopyBeginning)
@@ -16,9 +16,9 @@ package enum CopyMessage: Equatable, Sendable {
 }
 
 package struct CopyRequest: Codable, Equatable, Sendable {
-    /// The copy must hold the log through here.
+    /// The last log entry that the copy must contain.
     var through: LSN
-    /// At most so many bytes a second on the line; nil: as quickly as it goes.
+    /// The bandwidth limit for the copy; nil for none.
     var bytesPerSecondMax: Int?
 
     package init(through: LSN, bytesPerSecondMax: Int? = nil) {
@@ -26,37 +26,70 @@ package struct CopyRequest: Codable, Equatable, Sendable {
         self.bytesPerSecondMax = bytesPerSecondMax
     }
 
-    /// As it goes over the line.
+    /// The request in its wire format.
     package func message() throws -> [UInt8] { try CopyCodec.encode(.request(self)) }
 }
 
 package struct CopyBeginning: Codable, Equatable, Sendable {
     /// How large the donor's data directory is.
     package var dataBytes: UInt64
-    /// Its MariaDB's version, as `@@version` has it.
+    /// The `@@version` of the donor's server.
     package var version: String
-
-    init(dataBytes: UInt64, version: String) {
-        self.dataBytes = dataBytes
-        self.version = version
-    }
 }
 
 package struct CopyEnd: Codable, Equatable, Sendable {
-    /// Whether the donor took writes from clients. Its position is then in the copy's information file, else in its table of
-    /// replication positions.
+    /// Whether the donor was the primary. The copy's position is then in its binlog info file, otherwise in
+    /// `gtid_slave_pos`.
     var wasPrimary: Bool
     /// Tables that have no data file at the donor either; nil if that is not known.
     var withoutData: [String]?
-    /// What ``UpgradeMark`` says at the donor; `mariadb-backup` leaves that file out.
+    /// The release in the donor's `mysql_upgrade_info`, a file that `mariadb-backup` does not copy.
     var tables: String?
     /// The GTID position that a follower's copy holds at least (``DonorBinlog``). Earlier releases do not send it.
     var binlogPosition: String?
+}
 
-    init(wasPrimary: Bool, withoutData: [String]? = nil, tables: String? = nil, binlogPosition: String? = nil) {
-        self.wasPrimary = wasPrimary
-        self.withoutData = withoutData
-        self.tables = tables
-        self.binlogPosition = binlogPosition
+/// Encodes and decodes ``CopyMessage``s. Data is compressed chunk by chunk; the other payloads are JSON or text.
+package enum CopyCodec {
+    private enum FrameKind: UInt8 { case request = 1, begin, data, end, failed }
+
+    /// The largest chunk of data, before compression.
+    static let pieceBytesMax = 1 << 20
+    package static let headerBytes: Int = FrameFormat<FrameKind>.headerBytes
+    private static let format = FrameFormat<FrameKind>(
+        payloadBytesMax: 2 << 20,
+        unreadable:
+            "the other member sends a copy in a form that this release cannot read; run the same release on both")
+
+    static func encode(_ message: CopyMessage) throws -> [UInt8] {
+        switch message {
+        case .request(let request): return format.frame(.request, try JSONEncoder().encode(request))
+        case .begin(let header): return format.frame(.begin, try JSONEncoder().encode(header))
+        case .data(let bytes):
+            precondition(bytes.count <= pieceBytesMax, "a piece of \(bytes.count) bytes")
+            return format.frame(.data, bytes, level: 1)
+        case .end(let end): return format.frame(.end, try JSONEncoder().encode(end))
+        case .failed(let reason): return format.frame(.failed, reason.utf8.prefix(8_192))
+        }
+    }
+
+    /// Reads the next message; nil if the connection has ended.
+    static func read(from source: any ByteSource) throws -> CopyMessage? { try format.read(from: source).map(message) }
+
+    package static func payloadLength(_ header: [UInt8]) throws -> Int { try format.parse(header: header).length }
+    package static func isData(_ header: [UInt8]) -> Bool { header.first == FrameKind.data.rawValue }
+
+    package static func decode(_ header: [UInt8], _ payload: [UInt8]) throws(CopyError) -> CopyMessage {
+        try message(format.parse(header: header).kind, payload)
+    }
+
+    private static func message(_ kind: FrameKind, _ payload: [UInt8]) throws(CopyError) -> CopyMessage {
+        switch kind {
+        case .request: .request(try format.json(payload))
+        case .begin: .begin(try format.json(payload))
+        case .data: .data(try format.decompress(payload, bytesMax: pieceBytesMax))
+        case .end: .end(try format.json(payload))
+        case .failed: .failed(reason: String(decoding: payload, as: UTF8.self))
+        }
     }
 }

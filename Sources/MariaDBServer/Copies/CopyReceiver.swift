@@ -1,28 +1,25 @@
-import CLinux
 import ClusterCore
 import DataTransfer
-import Dispatch
 import Foundation
 import Glibc
 import Platform
 import Probes
-import Synchronization
 
 /// Unpacks a copy that another member sends, and makes a data directory of it.
 package struct CopyReceiver: Sendable {
-    /// Where the copy is made. Whatever is there is removed first.
+    /// The directory into which the copy is unpacked. Its old content is deleted first.
     var directory: String
     /// The programs `mariadb-backup` and `mbstream`.
     var backupProgram: String
     var unpackProgram: String
-    /// For the messages of both.
+    /// The log file of `mariadb-backup` and `mbstream`.
     var log: String
-    /// Whether a copy with a table that has lost its data is refused. A backup is better than nothing.
+    /// Whether to reject a copy in which a table lacks its data file. A restore accepts it, as better than nothing.
     package var needsAllData = true
 
-    /// In the directory of a copy that is whole: its ``Mark``.
+    /// The name of the file that marks a copy as complete, and records its position.
     private static let markName = "wolfscale-copy"
-    /// If gigabytes went to the disk at once, the log, which may be on the same disk, would wait for them.
+    /// How much is unpacked between syncs. Flushing gigabytes at once would stall the replicated log on the same disk.
     private static let unsyncedBytesMax: UInt64 = 8 << 20
 
     package init(directory: String, backupProgram: String, unpackProgram: String, log: String) {
@@ -32,29 +29,26 @@ package struct CopyReceiver: Sendable {
         self.log = log
     }
 
-    /// Waits until the donor begins, and says what it has. Nothing has changed here when this throws.
+    /// Waits for the donor's first message, with its size and version. Changes nothing on disk.
     package func begin(from source: any ByteSource) throws -> CopyBeginning {
-        switch try CopyReader(source).next() {
+        switch try CopyCodec.read(from: source) {
         case .begin(let beginning)?: return beginning
         case .failed(let reason)?: throw CopyError("the donor cannot give a copy: \(reason)")
         case nil, .request?, .data?, .end?: throw CopyError("the donor ended the connection before the copy began")
         }
     }
 
-    /// Takes in the copy that has begun. Waits for minutes or hours.
+    /// Receives, unpacks and prepares the copy. Blocks for minutes or hours.
     ///
-    /// - Parameters:
-    ///   - progress: is told how many bytes of data are unpacked.
-    ///   - received: is called once all of them are. What follows is local work.
-    package func receive(
-        from source: any ByteSource, progress: (UInt64) -> Void, received: () -> Void = {}
-    ) throws {
+    /// - Parameter progress: Called with the number of bytes unpacked so far.
+    /// - Parameter received: Called when the transfer is complete, and only local work remains.
+    package func receive(from source: any ByteSource, progress: (UInt64) -> Void, received: () -> Void = {}) throws {
         try DurableFile.remove(directory)
         try DurableFile.makeDirectory(directory)
         unlink(log)
-        let end = try unpack(CopyReader(source), progress)
+        let end = try unpack(source, progress)
         received()
-        // The tool has written down the page size, and the plugin with the keys.
+        // `mariadb-backup` has recorded the page size and the encryption plugin in `backup-my.cnf`.
         let own = directory + "/backup-my.cnf"
         let defaults = FileManager.default.fileExists(atPath: own) ? "--defaults-file=" + own : "--no-defaults"
         try run([backupProgram, defaults, "--prepare", "--use-memory=128M", "--target-dir=" + directory])
@@ -68,54 +62,52 @@ package struct CopyReceiver: Sendable {
         try Self.mark(directory, as: end.wasPrimary ? .position(try recordedPosition()) : .inTable(atLeast: logged))
     }
 
-    private func unpack(_ reader: CopyReader, _ progress: (UInt64) -> Void) throws -> CopyEnd {
+    private func unpack(_ source: any ByteSource, _ progress: (UInt64) -> Void) throws -> CopyEnd {
         let (output, input) = try Descriptor.pipe()
+        let started = Result {
+            try ChildProcess.spawn([unpackProgram, "-x", "-C", directory], log: log, input: output)
+        }
+        output.close()
+        let end: CopyEnd
         let child: pid_t
         do {
-            defer { output.close() }
-            child = try ChildProcess.spawn([unpackProgram, "-x", "-C", directory], log: log, input: output)
-        } catch {
-            input.close()
-            throw error
+            defer { input.close() }
+            child = try started.get()
+            do { end = try pass(source, to: input, progress) } catch {
+                ChildProcess.killAndReap(child)
+                throw error
+            }
         }
-        let end: CopyEnd
-        do {
-            end = try pass(reader, to: input, progress)
-        } catch {
-            kill(child, SIGKILL)
-            input.close()
-            _ = ChildProcess.wait(for: child)
-            throw error
-        }
-        input.close()
         guard ChildProcess.wait(for: child) == 0 else {
-            throw CopyError("the copy could not be unpacked: \(CopyDonor.lastError(log))")
+            throw CopyError("the copy could not be unpacked: \(ChildProcess.lastError(in: log))")
         }
         return end
     }
 
-    private func pass(_ reader: CopyReader, to input: Descriptor, _ progress: (UInt64) -> Void) throws -> CopyEnd {
-        let disk = BackgroundSync { try DurableFile.syncFileSystem(of: directory) }
+    private func pass(_ source: any ByteSource, to input: Descriptor, _ progress: (UInt64) -> Void) throws -> CopyEnd {
+        // One sync runs in the background while more data arrives, which bounds the amount of unsynced data.
+        var sync: WorkerThread<Void>?
         var bytes: UInt64 = 0
         var synced: UInt64 = 0
         while true {
-            switch try reader.next() {
+            switch try CopyCodec.read(from: source) {
             case .data(let piece)?:
                 do throws(Descriptor.Failure) { try input.write(piece) } catch {
-                    throw CopyError("the copy could not be unpacked: \(CopyDonor.lastError(log))")
+                    throw CopyError("the copy could not be unpacked: \(ChildProcess.lastError(in: log))")
                 }
                 bytes += UInt64(piece.count)
                 progress(bytes)
                 if bytes - synced > Self.unsyncedBytesMax {
-                    try disk.begin()
+                    try sync?.join()
+                    sync = WorkerThread("copy-sync") { try DurableFile.syncFileSystem(of: directory) }
                     synced = bytes
                 }
             case .end(let end)?:
-                try disk.finish()
+                try sync?.join()
                 return end
             case .failed(let reason)?: throw CopyError("the donor could not finish the copy: \(reason)")
             case nil: throw CopyError("the connection to the donor ended in the middle of the copy")
-            case .request?, .begin?: throw CopyError("the donor sent a message where none may come")
+            case .request?, .begin?: throw CopyError("the donor sent an unexpected message")
             }
         }
     }
@@ -123,26 +115,26 @@ package struct CopyReceiver: Sendable {
     private func run(_ arguments: [String]) throws {
         let child = try ChildProcess.spawn(arguments, log: log)
         guard ChildProcess.wait(for: child) == 0 else {
-            throw CopyError("the copy could not be prepared: \(CopyDonor.lastError(log))")
+            throw CopyError("the copy could not be prepared: \(ChildProcess.lastError(in: log))")
         }
     }
 
-    // MARK: The position
+    // MARK: The copy's GTID position
 
-    /// Where a leader stood when its copy ended. MariaDB 11.1 and later name the file differently.
+    /// The GTID position of a leader's copy, from its binlog info file. MariaDB 11.1 renamed that file.
     private func recordedPosition() throws -> GTIDPosition {
         for name in ["mariadb_backup_binlog_info", "xtrabackup_binlog_info"] {
             guard let data = FileManager.default.contents(atPath: "\(directory)/\(name)") else { continue }
-            // File, offset, GTIDs; in a position of several domains the GTIDs may be on several lines.
+            // The fields are binlog file, offset and GTIDs. GTIDs of several domains may span lines.
             let fields = String(decoding: data, as: UTF8.self).split(whereSeparator: { $0.isWhitespace })
             if let position = GTIDPosition(fields.dropFirst(2).joined()), !position.isEmpty { return position }
         }
-        throw CopyError("the copy does not say at which transaction it ends")
+        throw CopyError("the copy does not record its GTID position")
     }
 
-    /// The last step: with the mark, and everything before it on the disk, the copy is whole. The server that starts on it takes the
-    /// position over.
-    package static func mark(_ directory: String, as mark: Mark) throws {
+    /// Syncs the copy to disk, then marks it as complete. The server that starts on it adopts the position in the
+    /// marker.
+    package static func mark(_ directory: String, as mark: PositionMarker) throws {
         try DurableFile.syncFileSystem(of: directory)
         try DurableFile.write(mark.text, to: "\(directory)/\(markName)")
     }
@@ -150,8 +142,8 @@ package struct CopyReceiver: Sendable {
     /// Whether the directory holds a copy on which no server has run yet.
     package static func isUnused(_ directory: String) -> Bool { mark(in: directory) != nil }
 
-    /// What a data directory that was copied says of its position.
-    package enum Mark: Equatable, Sendable {
+    /// The GTID position at which a copied data directory starts to replicate.
+    package enum PositionMarker: Equatable, Sendable {
         case position(GTIDPosition)
         /// The copy's `gtid_slave_pos`, or this position where it is later.
         case inTable(atLeast: GTIDPosition)
@@ -164,40 +156,37 @@ package struct CopyReceiver: Sendable {
         }
     }
 
-    /// Nil in a directory that is no new copy.
-    static func mark(in directory: String) -> Mark? {
+    /// Reads the position marker; nil unless the directory holds a complete, unused copy.
+    static func mark(in directory: String) -> PositionMarker? {
         guard let data = FileManager.default.contents(atPath: "\(directory)/\(markName)") else { return nil }
         let text = String(decoding: data, as: UTF8.self)
         guard text.isEmpty || text.hasPrefix(">=") else { return GTIDPosition(text).map { .position($0) } }
         return .inTable(atLeast: GTIDPosition(String(text.dropFirst(2))) ?? GTIDPosition())
     }
 
-    /// The server has taken the position over.
+    /// Removes the marker after the server has adopted its position.
     package static func removeMark(in directory: String) throws { try DurableFile.remove("\(directory)/\(markName)") }
 }
 
-/// Writes to the disk what has come in, while more comes in. Never twice at once, so that not much is under way.
-private final class BackgroundSync {
-    private final class Outcome: Sendable { let failure = Mutex<(any Error)?>(nil) }
+/// How a copy fits on the disk of the database that it replaces.
+package enum CopyDiskSpace: Equatable, Sendable {
+    /// There is room to keep the old database until the copy replicates.
+    case besideOld
+    /// The copy fits only if the old database is deleted first.
+    case insteadOfOld
 
-    private let sync: @Sendable () throws -> Void
-    private let outcome = Outcome()
-    private var last: DispatchWorkItem?
-
-    init(_ sync: @escaping @Sendable () throws -> Void) { self.sync = sync }
-
-    /// Waits for the one before.
-    func begin() throws {
-        try finish()
-        let work = DispatchWorkItem { [sync, outcome] in
-            do { try sync() } catch { outcome.failure.withLock { $0 = error } }
+    /// Throws if the copy does not fit at all. `folder` is used only in that error.
+    package static func find(
+        dataBytes: UInt64, freeBytes: UInt64, oldBytes: UInt64, in folder: String
+    ) throws(CopyError) -> CopyDiskSpace {
+        // `mariadb-backup --prepare` rewrites the redo log, and MariaDB needs some space to start.
+        let needed = dataBytes + dataBytes / 8 + (256 << 20)
+        if freeBytes >= needed { return .besideOld }
+        guard freeBytes + oldBytes >= needed else {
+            throw CopyError(
+                "\(folder) has \(freeBytes >> 20) MB free, and \(oldBytes >> 20) MB in the old database. The copy needs \(needed >> 20) "
+                    + "MB; make room, and it is tried again")
         }
-        last = work
-        DispatchQueue.global().async(execute: work)
-    }
-
-    func finish() throws {
-        last?.wait()
-        if let failure = outcome.failure.withLock({ $0 }) { throw failure }
+        return .insteadOfOld
     }
 }

@@ -2,39 +2,39 @@ import ClusterCore
 import MariaDBClient
 import MariaDBServer
 
-/// Carries out the source's transactions on the leader, as an ordinary client.
+/// Applies the source's transactions on the leader, as an ordinary client.
 ///
-/// The position is in a table, and changes in the same transaction as the rows. So it is right whatever fails, and it moves with the
-/// leader.
-struct SourceApplier {
+/// The position is stored in the same transaction as the rows, so it stays correct after any crash or failover.
+struct SourceBinlogApplier {
     private let session: SQLSession
     private let administrator: SQLSession
     private let scope: ImportScope
     private let progress: ImportProgress
-    /// Everything through here is committed in the cluster.
+    /// The source's GTID position that is committed in the cluster.
     private(set) var position: GTIDPosition
     private(set) var transactions = 0
 
-    /// What this session has done of the open transaction, which may be several of the source's.
+    /// The source position including the open transaction, which may batch several of the source's.
     private var applied: GTIDPosition
     private var pending = 0
     private var pendingBytes = 0
     private var group: (gtid: GTID, isDefinition: Bool)?
     private var isOpen = false
     private var database = ""
-    /// A definition that an earlier attempt may have carried out.
+    /// A DDL statement that an earlier attempt may already have executed.
     private let unfinished: GTID?
-    /// What exists already may come from the copy: it was made while the source went on.
+    /// The source's position when the initial copy ended. The copy may already reflect DDL statements up to it.
     private let copyEnd: GTIDPosition
 
-    private let isCareful: Bool
+    private let commitsSingly: Bool
     private static let pendingMax = 500
     private static let pendingBytesMax = 4 << 20
 
-    /// - Parameter isCareful: Takes the source's transactions one by one at first, so that one that fails holds up no other.
+    /// - Parameter commitsSingly: Commits the first transactions one by one, so that a failing one does not roll back those
+    ///   before it.
     init(
-        _ session: SQLSession, _ administrator: SQLSession, _ scope: ImportScope, from state: ImportTable.State,
-        _ progress: ImportProgress, isCareful: Bool
+        _ session: SQLSession, _ administrator: SQLSession, _ scope: ImportScope, from state: ImportStateTable.State,
+        _ progress: ImportProgress, commitsSingly: Bool
     ) {
         self.session = session
         self.administrator = administrator
@@ -44,23 +44,23 @@ struct SourceApplier {
         unfinished = state.unfinished
         copyEnd = state.copyEnd
         self.progress = progress
-        self.isCareful = isCareful
+        self.commitsSingly = commitsSingly
     }
 
-    /// Whether more can be taken before ``flush()``.
+    /// Whether the batch has reached its size limit and must be flushed.
     var isFull: Bool {
-        pending >= (isCareful && transactions < 1_000 ? 1 : Self.pendingMax) || pendingBytes >= Self.pendingBytesMax
+        pending >= (commitsSingly && transactions < 1_000 ? 1 : Self.pendingMax) || pendingBytes >= Self.pendingBytesMax
     }
-    /// Whether everything taken in is committed, and no transaction is half done.
+    /// Whether all received transactions are committed, and none is partly applied.
     var isClean: Bool { pending == 0 && group == nil }
 
     mutating func apply(_ step: SourceLogParser.Step) throws(ImportError) {
         switch step {
         case .begin(let gtid, let isDefinition):
-            // A definition commits what is open.
+            // A DDL statement commits implicitly, so flush the open batch first.
             if isDefinition {
                 try flush()
-                try run { session throws(SQLError) in try ImportTable.note(unfinished: gtid, session) }
+                try run { session throws(SQLError) in try ImportStateTable.update(unfinished: gtid, session) }
             }
             group = (gtid, isDefinition)
         case .setting(let text):
@@ -74,7 +74,7 @@ struct SourceApplier {
             database = name
             guard scope.includes(name) else { return try leaveDatabase() }
             do throws(SQLError) { try session.query(bytes: statement) } catch {
-                guard error.errno == Self.unknownDatabase else { throw trouble(error) }
+                guard error.errno == Self.unknownDatabase else { throw importError(error) }
                 try leaveDatabase()
             }
         case .rows(let text, let databases):
@@ -89,10 +89,10 @@ struct SourceApplier {
             try run { session throws(SQLError) in _ = try session.query(bytes: text) }
             pendingBytes += text.count
         case .statement(let text):
-            switch scope.judge(text, in: database) {
+            switch scope.classify(text, in: database) {
             case .skip: return
             case .account: try changeAccount(text)
-            case .run where group?.isDefinition == true: try define(text, session)
+            case .run where group?.isDefinition == true: try executeDDL(text, session)
             case .run:
                 try begin()
                 try run { session throws(SQLError) in _ = try session.query(bytes: text) }
@@ -114,13 +114,13 @@ struct SourceApplier {
         }
     }
 
-    /// Commits what was taken in, unless one of the source's transactions is only half there.
+    /// Commits the batch, unless a source transaction is only partly applied.
     mutating func flush() throws(ImportError) {
         guard pending > 0, group == nil else { return }
         try begin()
         let applied = applied
         try run { session throws(SQLError) in
-            try ImportTable.note(position: applied, session)
+            try ImportStateTable.update(position: applied, session)
             try session.query("COMMIT")
         }
         isOpen = false
@@ -129,7 +129,7 @@ struct SourceApplier {
         (pending, pendingBytes) = (0, 0)
     }
 
-    /// Names without a database must find nothing, instead of another database's tables.
+    /// Leaves the default database, so that unqualified names cannot match the tables of the previous one.
     private func leaveDatabase() throws(ImportError) {
         try run { session throws(SQLError) in _ = try session.query("USE information_schema") }
     }
@@ -140,33 +140,34 @@ struct SourceApplier {
         isOpen = true
     }
 
-    /// `CREATE TABLE … SELECT` has rows after the definition: they are committed with the position.
-    private mutating func define(_ text: [UInt8], _ session: SQLSession) throws(ImportError) {
+    /// Executes a DDL statement. The rows that follow a `CREATE TABLE … SELECT` are committed later, with the position.
+    private mutating func executeDDL(_ text: [UInt8], _ session: SQLSession) throws(ImportError) {
         do throws(SQLError) {
-            try ImportTable.requireLeader(session)
+            try ImportStateTable.requireLeader(session)
             try session.query(bytes: text)
         } catch {
             let mayBeDone = group?.gtid == unfinished || group.map { copyEnd.covers($0.gtid) } ?? false
-            guard mayBeDone, Self.alreadyDone.contains(error.errno) else { throw trouble(error) }
+            guard mayBeDone, Self.alreadyDone.contains(error.errno) else { throw importError(error) }
         }
         isOpen = false
     }
 
-    /// The cluster may lack an account, or a plugin that it needs.
+    /// Executes an account statement. A refusal is only reported, because the cluster may lack the account or its
+    /// plugin.
     private mutating func changeAccount(_ text: [UInt8]) throws(ImportError) {
         do throws(SQLError) {
-            try ImportTable.requireLeader(administrator)
+            try ImportStateTable.requireLeader(administrator)
             try administrator.query(bytes: text)
         } catch {
-            guard error.kind == .server, error.errno != 1290 else { throw trouble(error) }
-            // The statement may hold a password.
+            guard error.kind == .server, error.errno != 1290 else { throw importError(error) }
+            // Report only the verb, because the statement may hold a password.
             let verb = String(decoding: text.prefix { $0 != UInt8(ascii: " ") }, as: UTF8.self).uppercased()
             progress.note("not taken over: a change of an account (\(verb)): \(error.message)")
         }
     }
 
     private static let unknownDatabase: UInt32 = 1049
-    /// Of statements that create what exists, or drop what does not.
+    /// The error numbers for creating an object that exists, or dropping one that does not.
     private static let alreadyDone: Set<UInt32> = [
         1007, 1008, 1050, 1051, 1060, 1061, 1091, 1304, 1305, 1359, 1360, 1396, 1826, 4091, 4092,
     ]
@@ -174,10 +175,10 @@ struct SourceApplier {
     private var name: String { "the source's transaction \(group.map { "\($0.gtid)" } ?? "after \(applied)")" }
 
     private func run(_ body: (SQLSession) throws(SQLError) -> Void) throws(ImportError) {
-        do throws(SQLError) { try body(session) } catch { throw trouble(error) }
+        do throws(SQLError) { try body(session) } catch { throw importError(error) }
     }
 
-    private func trouble(_ error: SQLError) -> ImportError {
+    private func importError(_ error: SQLError) -> ImportError {
         switch error.errno {
         case 1290: ImportError("the leader takes no writes now")
         case 1062, 1032, 1146, 1054:

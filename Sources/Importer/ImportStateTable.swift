@@ -1,38 +1,30 @@
 import ClusterCore
+import DataTransfer
 import Foundation
 import MariaDBClient
 
-/// Where the cluster keeps an import: one row, replicated like all others. A new leader finds it and goes on.
-enum ImportTable {
+/// The replicated one-row table that holds an import's state, so that a new leader can resume it.
+enum ImportStateTable {
     struct State: Sendable, Equatable {
         var record: ImportRecord
-        /// Of the source: everything through here is in the cluster.
+        /// The source's GTID position that the cluster has applied.
         var position = GTIDPosition()
-        /// A definition that was begun.
+        /// A DDL statement that was started, and may or may not have completed.
         var unfinished: GTID?
-        /// Where the source was when the copy was complete.
+        /// The source's GTID position when the initial copy ended.
         var copyEnd = GTIDPosition()
-        /// What was not taken over.
+        /// Messages about objects that could not be imported.
         var notes: [String] = []
-        /// Those that the copy made.
+        /// The databases that the import has created.
         var databases: [String] { record.databases }
-
-        init(record: ImportRecord) { self.record = record }
     }
 
     private static let name = "mysql.wolfscale_import"
 
     /// - Returns: nil if there was never an import, or it was aborted.
     static func load(_ session: SQLSession) throws(SQLError) -> State? {
-        let rows: [[String?]]
-        do throws(SQLError) {
-            rows = try session.query("SELECT record, position, unfinished, copy_end, notes FROM \(name) WHERE id = 1")
-                .rows
-        } catch {
-            if error.errno == 1146 { return nil }
-            throw error
-        }
-        guard let row = rows.first, let text = row[0] else { return nil }
+        let query = "SELECT record, position, unfinished, copy_end, notes FROM \(name) WHERE id = 1"
+        guard let row = try session.rowsIfTableExists(query)?.first, let text = row[0] else { return nil }
         do {
             let record = try JSONDecoder().decode(ImportRecord.self, from: Data(text.utf8))
             var state = State(record: record)
@@ -52,8 +44,8 @@ enum ImportTable {
         }
     }
 
-    /// Changes what is known of the import, and leaves its position alone.
-    static func note(_ record: ImportRecord, _ session: SQLSession) throws(SQLError) {
+    /// Updates the import's record without changing its position.
+    static func update(_ record: ImportRecord, _ session: SQLSession) throws(SQLError) {
         _ = try session.execute("UPDATE \(name) SET record = ? WHERE id = 1", [.string(try text(record))])
     }
 
@@ -76,11 +68,11 @@ enum ImportTable {
         notes.map { $0.replacing("\n", with: " ") }.joined(separator: "\n")
     }
 
-    static func note(_ notes: [String], _ session: SQLSession) throws(SQLError) {
+    static func update(_ notes: [String], _ session: SQLSession) throws(SQLError) {
         _ = try session.execute("UPDATE \(name) SET notes = ? WHERE id = 1", [.string(text(notes))])
     }
 
-    /// Accounts with all privileges could write to a replica.
+    /// Throws if the server is read-only. An account with all privileges could otherwise write to a replica.
     static func requireLeader(_ session: SQLSession) throws(SQLError) {
         guard try session.query("SELECT \(SQLSession.isReadOnly)").scalar == "0" else {
             throw SQLError(kind: .server, errno: 1290, message: "the server is read-only")
@@ -91,11 +83,11 @@ enum ImportTable {
         try session.query("DROP TABLE IF EXISTS \(name)")
     }
 
-    static func note(position: GTIDPosition, _ session: SQLSession) throws(SQLError) {
+    static func update(position: GTIDPosition, _ session: SQLSession) throws(SQLError) {
         try session.query("UPDATE \(name) SET position = '\(position)', unfinished = NULL WHERE id = 1")
     }
 
-    static func note(unfinished gtid: GTID, _ session: SQLSession) throws(SQLError) {
+    static func update(unfinished gtid: GTID, _ session: SQLSession) throws(SQLError) {
         // The statements of the source may have switched autocommit off.
         try session.query("START TRANSACTION")
         try session.query("UPDATE \(name) SET unfinished = '\(gtid)' WHERE id = 1")
@@ -103,28 +95,26 @@ enum ImportTable {
     }
 }
 
-/// An import, as the cluster remembers it.
+/// The stored settings and phase of an import.
 struct ImportRecord: Codable, Sendable, Equatable {
     enum Phase: String, Codable, Sendable {
         case copying, following, finished
     }
 
     var phase = Phase.copying
-    /// What the copy makes, and what is removed if the import is aborted.
+    /// The databases that the import creates, and drops if it is aborted.
     var databases: [String] = []
     var source: ImportSource
-    /// Somebody has asked to finish.
+    /// Whether `wolfscale import finish` has requested the cutover.
     var wantsFinish = false
-    /// The rows need not be compared first.
+    /// Whether the cutover skips the comparison of rows.
     var skipsComparison = false
-    /// The source was made read-only here, so it is opened again if the import cannot be finished.
+    /// Whether the import has made the source read-only, which it must undo if the cutover fails.
     var hasClosedSource = false
-    /// The source ran events before. Nil in a record of an earlier release.
+    /// Whether the cutover stopped the source's event scheduler. Nil in a record of an earlier release.
     var hasStoppedEvents: Bool?
-    /// Why it was not finished when somebody asked.
+    /// Why the last requested cutover failed.
     var failure: String?
-
-    init(source: ImportSource) { self.source = source }
 }
 
 struct ImportError: Error, CustomStringConvertible, Equatable {
