@@ -1,6 +1,6 @@
 import Foundation
 
-/// When a new copy is due: every so often (`12h`, `7d`), or each day at a time of the host's clock (`02:30`).
+/// When a full backup is due: at an interval (`12h`, `7d`), or daily at a local time (`02:30`).
 package enum BackupSchedule: Sendable, Equatable {
     case every(hours: Int)
     case daily(hour: Int, minute: Int)
@@ -28,7 +28,7 @@ package enum BackupSchedule: Sendable, Equatable {
         }
     }
 
-    /// - Parameter last: When the newest copy was begun; nil: there is none, so one is due.
+    /// - Parameter last: When the newest backup started. If there is none, a backup is due.
     package func isDue(last: Date?, now: Date, calendar: Calendar = .current) -> Bool {
         guard let last else { return true }
         switch self {

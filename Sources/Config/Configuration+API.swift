@@ -2,26 +2,27 @@ import APIModel
 import ClusterCore
 import WANLink
 
-/// How the HTTP API is reached and how its clients know it.
+/// The addresses and TLS settings of the HTTP API.
 extension Configuration {
-    /// The files of the API's TLS; nil for plain HTTP.
+    /// The HTTP API's certificate and key files; nil for plain HTTP.
     package var apiCertificate: (certificate: String, privateKey: String)? {
         if let certificate = api.tlsCertificate, let key = api.tlsPrivateKey { return (certificate, key) }
         return api.tls ? (tlsFiles.certificate, tlsFiles.privateKey) : nil
     }
 
-    /// Where commands and members reach the API. Nil without one, or if the path is longer than that of a socket may be.
+    /// The API's Unix socket, for commands and members. Nil if the API is disabled, or the path is too long for a
+    /// socket.
     package var apiSocket: String? {
         let path = node.dataDirectory + "/run/api.sock"
         return api.enabled && path.utf8.count < 104 ? path : nil
     }
 
-    /// Where a standalone proxy tells of itself; nil unless it was told to: nothing else of it listens by HTTP.
+    /// The address of a standalone proxy's status API; nil unless `api.bind_address` is set explicitly.
     package var standaloneAPI: PeerAddress? {
         given.contains("api.bind_address") && api.enabled ? PeerAddress(api.bindAddress) : nil
     }
 
-    /// Why the API can't speak TLS as it should; nil when there is a certificate, or none is wanted.
+    /// The error message if `api.tls` is on but no certificate exists; otherwise nil.
     package var apiCertificateProblem: String? {
         guard api.tls, api.tlsCertificate == nil, !usesTLS else { return nil }
         return
@@ -29,7 +30,7 @@ extension Configuration {
             + "--token TOKEN` on others), or api.tls_certificate and api.tls_private_key"
     }
 
-    /// What to say where the API can be overheard; nil when it can't.
+    /// A warning if the API is exposed to the network without TLS; otherwise nil.
     var apiExposure: String? {
         guard api.enabled, apiCertificate == nil, let bind = PeerAddress(api.bindAddress), !bind.isLoopback else {
             return nil
@@ -41,7 +42,7 @@ extension Configuration {
     }
 }
 
-/// The base of an API's URLs, from how a member names it: `host:port`, or `https://host:port` when it speaks TLS.
+/// Turns a member's API address (`host:port`, or `https://host:port` with TLS) into a base URL.
 package enum APIAddress {
     package static func url(_ address: String, tls: Bool = false) -> String {
         address.contains("://") ? address : (tls ? "https://" : "http://") + address
@@ -49,7 +50,7 @@ package enum APIAddress {
 }
 
 extension ForwardTarget {
-    /// - Parameter leader: Its API stands in the membership as `host:port`, or `https://host:port` with `api.tls`.
+    /// Targets the leader's API, which the membership lists as `host:port`, or as `https://host:port` with `api.tls`.
     package init(_ leader: Member, secret: String) {
         self.init(
             baseURL: APIAddress.url(leader.api.isEmpty ? leader.address : leader.api), secret: secret,

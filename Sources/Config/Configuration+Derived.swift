@@ -6,7 +6,7 @@ import NIOCore
 import ReplicatedLog
 import WANLink
 
-/// What follows from the keys.
+/// Values that are derived from the settings.
 extension Configuration {
     /// A managed server's socket, or the one to use for an attached server; nil when that is reached by TCP.
     package var socketPath: String? {
@@ -22,21 +22,21 @@ extension Configuration {
         return address
     }
 
-    /// How the other members dial this node.
+    /// The address at which other members connect to this node.
     ///
-    /// - Parameter port: the one really bound.
+    /// - Parameter port: The port that the listener actually bound.
     package func advertisedAddress(port: Int) -> String {
         if let advertised = node.advertiseAddress { return advertised }
         return PeerAddress(host: reachableHost(of: peerBinding), port: port).description
     }
 
-    /// How the other members reach the HTTP API, with `https://` before it when it speaks TLS; empty when they can't.
+    /// The HTTP API's address for other members, prefixed with `https://` for TLS; empty if they cannot reach it.
     package var advertisedAPI: String {
         guard api.enabled, let bind = PeerAddress(api.bindAddress) else { return "" }
         let scheme = apiCertificate == nil ? "" : "https://"
         let advertised = node.advertiseAddress.flatMap { PeerAddress($0) }
         guard bind.isWildcard else {
-            // On another host, the address would lead to that host's own API.
+            // On another host, a loopback address would lead to that host's own API.
             let hasMembersElsewhere = !(advertised ?? peerBinding).isLoopback
             return bind.isLoopback && hasMembersElsewhere ? "" : scheme + bind.description
         }
@@ -51,12 +51,12 @@ extension Configuration {
         return address
     }
 
-    /// How often Raft looks at the clock: often enough that it adds little to an election.
+    /// Raft's tick interval: short enough to add little delay to an election.
     package var raftTickInterval: TimeAmount {
         .milliseconds(Int64(min(20, max(5, cluster.electionTimeoutMinMs / 20))))
     }
 
-    /// Where this node's database listens, for this machine.
+    /// The TCP address at which local clients reach this node's database.
     package var localSQL: PeerAddress {
         var address = PeerAddress(host: database.host, port: database.port)
         if address.isWildcard { address.host = address.host == "::" ? "::1" : "127.0.0.1" }
@@ -81,7 +81,7 @@ extension Configuration {
         options.cipher = try KeyRing(self).logCipher()
         options.segmentBytesMax = wal.segmentSizeMB << 20
         options.fsync = wal.fsync
-        // A peer may fill its whole window before the disk has any of it.
+        // A peer may fill its whole flow-control window before any of it is written to disk.
         options.queueBytesMax = max(64 << 20, (link.windowMB << 20) + ReplicatedLog.batchBytesMax)
         return options
     }
@@ -106,7 +106,7 @@ extension Configuration {
 
     package var makesBackups: Bool { backup.destination != nil && node.role.hasDatabase && replication.mode == .quorum }
 
-    /// How batches are stored.
+    /// The compression of log batches on disk.
     package var logCodec: CompressionCodec { wal.compression ? .lz4 : .none }
 
     package func peerNetwork(logger: Logger) -> PeerNetwork.Configuration {
@@ -131,7 +131,7 @@ extension Configuration {
             address: sqlAddress, user: database.user, password: try databasePassword(), connectTimeout: .seconds(5))
     }
 
-    /// The password of `database.user`, from the key or the file, without the line's end; nil when neither is given.
+    /// The password of `database.user`, from the setting or the password file; nil if neither is set.
     package func databasePassword() throws(ConfigurationError) -> String? {
         guard let path = database.passwordFile else { return database.password }
         return try Configuration.secret(in: path, key: "database.password_file")
@@ -153,11 +153,11 @@ extension Configuration {
         return secret
     }
 
-    /// How long a disk or a commit may make no progress before it counts as stalled. Whoever sets long election timeouts
-    /// expects long pauses.
+    /// How long a disk or a commit may make no progress before it counts as stalled. It grows with the election
+    /// timeout, since a long one means that long pauses are expected.
     package var stallLimit: Duration { max(.seconds(5), .milliseconds(cluster.electionTimeoutMinMs)) }
 
-    /// What is worth a line at the start although nothing is wrong.
+    /// Warnings about valid but risky settings, which are logged at startup.
     package var warnings: [String] {
         var warnings: [String] = []
         if let bind = PeerAddress(node.bindAddress), tls.required, !usesTLS, bind.isWildcard {

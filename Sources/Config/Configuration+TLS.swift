@@ -2,7 +2,7 @@ import Foundation
 import MariaDBClient
 import WANLink
 
-/// Where the files for TLS between the members lie.
+/// The paths of the files for TLS between members.
 package struct TLSFiles: Sendable, Equatable {
     package var ca: String
     package var certificate: String
@@ -10,13 +10,13 @@ package struct TLSFiles: Sendable, Equatable {
 
     /// The CA's key, on the machine where `wolfscale cert init` ran.
     package var caKey: String { folder + "/ca.key" }
-    /// Join tokens that this machine gave out, as their digests.
+    /// The folder with the digests of the join tokens issued on this machine.
     package var tokens: String { folder + "/tokens" }
-    /// Certificates of other nodes, until somebody copies them there.
+    /// The folder for certificates issued to other nodes, until an administrator copies them there.
     package var issued: String { folder + "/issued" }
     package var folder: String { URL(fileURLWithPath: ca).deletingLastPathComponent().path }
 
-    /// The files of a folder by their usual names.
+    /// Uses the default TLS file names in `folder`.
     package init(folder: String) {
         ca = folder + "/ca.pem"
         certificate = folder + "/node.pem"
@@ -36,7 +36,7 @@ extension Configuration.Proxy {
 }
 
 extension Configuration {
-    /// As `[tls]` says, or in `<data_dir>/tls`.
+    /// The TLS files that `[tls]` names, or by default those in `<data_dir>/tls`.
     package var tlsFiles: TLSFiles {
         var files = TLSFiles(folder: node.dataDirectory + "/tls")
         if let ca = tls.ca { files.ca = ca }
@@ -51,7 +51,8 @@ extension Configuration {
             || FileManager.default.fileExists(atPath: tlsFiles.certificate)
     }
 
-    /// Why this node may not listen where it shall; nil when it may.
+    /// The error message if `node.bind_address` is on a network although certificates are required and missing;
+    /// otherwise nil.
     package var bindingProblem: String? {
         guard tls.required, !usesTLS, let bind = PeerAddress(node.bindAddress), !bind.isLoopback, !bind.isWildcard
         else {

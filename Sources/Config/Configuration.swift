@@ -2,8 +2,8 @@ import ClusterCore
 import Statements
 import WANLink
 
-/// The agent's configuration, with the defaults of all keys. Names, docs and ranges are in ``Setting/all``; how it is
-/// read from a file and the environment in ``ConfigurationReader``.
+/// The agent's configuration, with the defaults of all settings. ``Setting/all`` has their names, descriptions and
+/// ranges. ``ConfigurationReader`` reads them from a file and the environment.
 package struct Configuration: Sendable, Equatable {
     package var node = Node()
     package var database = Database()
@@ -19,11 +19,11 @@ package struct Configuration: Sendable, Equatable {
     package var backup = Backup()
     package var log = LogOutput()
 
-    /// The file it was read from; nil for none.
+    /// The path of the configuration file, if there is one.
     package var file: String?
-    /// The keys that the file or the environment gave, as `node.id`.
+    /// The keys, such as `node.id`, that the file or the environment set explicitly.
     package var given: Set<String> = []
-    /// What to tell the reader although the file is correct: keys that have no effect.
+    /// Notices about settings that are valid but have no effect.
     package var notices: [String] = []
 
     /// Settings that cannot work as meant. `validate` fails, and a new node does not start; an existing member only warns.
@@ -32,13 +32,13 @@ package struct Configuration: Sendable, Equatable {
 
     package init() {}
 
-    /// Whose file it is.
+    /// Whether the configuration is for a cluster member or for a standalone proxy.
     package enum Use: Sendable { case node, proxy }
 
     package struct Node: Sendable, Equatable {
         package var id = ""
         package var bindAddress = "0.0.0.0:7654"
-        /// Absolute once read; `/var/lib/wolfscale/<node.id>` when not given.
+        /// The data directory as an absolute path. The default is `/var/lib/wolfscale/<node.id>`.
         package var dataDirectory = ""
         package var encryptionKeyFile: String?
         package var role = Role.voter
@@ -54,7 +54,7 @@ package struct Configuration: Sendable, Equatable {
         package var passwordFile: String?
         package var database: String?
         package var poolSize = 10
-        /// When not given: true for quorum mode, false for asynchronous capture.
+        /// Whether the agent runs mariadbd itself. The default is true in quorum mode, and false in async mode.
         package var managed = true
         package var socket: String?
         package var extraHosts: [String] = []
@@ -83,7 +83,7 @@ package struct Configuration: Sendable, Equatable {
         package var name: String?
         package var peers: [String] = []
         var heartbeatIntervalMs = 500
-        /// The seed's single timeout: the shortest, and half of the longest. nil when not given.
+        /// Shorthand that sets the minimum election timeout to this value, and the maximum to twice this value.
         var electionTimeoutMs: Int?
         package var electionTimeoutMinMs = 1_500
         package var electionTimeoutMaxMs = 3_000
@@ -94,7 +94,7 @@ package struct Configuration: Sendable, Equatable {
     package enum ReplicationMode: String, Sendable, CaseIterable { case quorum, async }
     package struct Replication: Sendable, Equatable {
         package var mode = ReplicationMode.quorum
-        /// 0: no bound.
+        /// Commits wait while a voter's apply lag exceeds this size; 0 for no limit.
         package var maxApplyLagMB = 0
         package var maxApplyLagSeconds = 0
         package var maxApplyBlockSeconds = 30
@@ -123,7 +123,7 @@ package struct Configuration: Sendable, Equatable {
         package var tls = DatabaseTLS.off
         package var tlsCertificate: String?
         package var tlsPrivateKey: String?
-        /// A path on the Galera nodes, not on the agent's host.
+        /// The CA file for the relay's certificate. The path is on the Galera nodes, not on the agent's host.
         package var tlsCA: String?
     }
 
@@ -156,7 +156,7 @@ package struct Configuration: Sendable, Equatable {
         package var idempotencyHours = 24
     }
 
-    /// Those of ``APIRole``, and none.
+    /// The API role of loopback callers without a token: an ``APIRole``, or no access.
     package enum LoopbackRole: String, Sendable, CaseIterable { case admin, write, read, monitor, none }
     package enum StaleReads: String, Sendable, CaseIterable { case allow, refuse }
     package enum DatabaseTLS: String, Sendable, CaseIterable { case off, required, verify }
@@ -169,7 +169,7 @@ package struct Configuration: Sendable, Equatable {
         package var drainTimeoutMs = 2_000
         package var causalTimeoutMs = 500
         package var staleReads = StaleReads.allow
-        /// 0 for no bound.
+        /// The maximum lag of a follower that serves reads; 0 for no limit.
         package var maxStalenessSeconds = 0
         package var tlsCertificate: String?
         package var tlsPrivateKey: String?
@@ -180,21 +180,21 @@ package struct Configuration: Sendable, Equatable {
         package var proxyProtocolToServer = false
         package var tunnel = false
         package var pool = 0
-        /// Of a standalone proxy, as the next two.
+        /// The API addresses from which a standalone proxy discovers the cluster.
         package var members: [String] = []
         package var nearestWindowMs = 15
-        /// `NODE=WEIGHT` each.
+        /// A standalone proxy's read weights, each as `NODE=WEIGHT`.
         package var readWeights: [String] = []
     }
 
     package struct Backup: Sendable, Equatable {
-        /// A folder, or `s3://BUCKET/PREFIX`; nil: no backups.
+        /// Where backups are stored: a folder or `s3://BUCKET/PREFIX`. Nil disables backups.
         package var destination: String?
         package var schedule = "24h"
         package var keep = 7
         package var encryptionKeyFile: String?
         package var logIntervalSeconds = 30
-        /// 0: never.
+        /// The days between test restores of the newest backup; 0 disables them.
         package var checkDays = 7
         package var checkDirectory: String?
     }

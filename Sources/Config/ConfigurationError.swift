@@ -1,9 +1,9 @@
 /// Everything that is wrong with a configuration, so that it can be fixed in one go.
 package struct ConfigurationError: Error, Equatable, CustomStringConvertible {
     package struct Problem: Equatable, Sendable, CustomStringConvertible {
-        /// The file, the environment variable, or nil.
+        /// The file or environment variable that has the problem, if known.
         var source: String?
-        /// 1 is the first.
+        /// The line number in the file, starting at 1.
         var line: Int?
         var message: String
 

@@ -3,7 +3,7 @@ import TOMLKit
 
 /// Reads a configuration from TOML and the environment: every problem is found before any is thrown.
 package struct ConfigurationReader {
-    /// As problems name it; nil when only the environment counts.
+    /// The file name for error messages; nil if the text is not from a file.
     let file: String?
     private let lines: LineFinder
     private var configuration = Configuration()
@@ -200,9 +200,9 @@ package struct ConfigurationReader {
         configuration.notices.append("\(key) has no effect any more: \(reason). You can remove it")
     }
 
-    // MARK: Words
+    // MARK: Error messages
 
-    /// Names what people bring from `my.cnf` and from word processors.
+    /// A hint for TOML syntax errors that come from `my.cnf` habits or from word processors.
     private static func syntaxHint(_ line: Substring) -> String {
         if line.contains(where: "“”„‘’".contains) { return "; replace the typographic quotes by \"" }
         if line.contains("\u{A0}") { return "; replace the no-break spaces by ordinary ones" }
@@ -236,7 +236,7 @@ package struct ConfigurationReader {
 }
 
 extension SettingValue {
-    /// nil for TOML values that no key takes: floating point, dates, tables, mixed lists.
+    /// Converts a TOML value. Returns nil for types that no setting accepts: floats, dates, tables and mixed lists.
     init?(_ value: any TOMLValueConvertible) {
         switch value.type {
         case .string: self = .text(value.string ?? "")
@@ -252,7 +252,7 @@ extension SettingValue {
     }
 }
 
-/// Finds the lines of keys in a TOML file, which the parser does not tell: good enough for `key = value` under
+/// Finds the line numbers of keys in a TOML file, which the parser does not report. Handles only `key = value` under
 /// `[section]`.
 struct LineFinder {
     private var found: [String: [Int]] = [:]
@@ -278,10 +278,10 @@ struct LineFinder {
     }
 }
 
-/// Finds what someone may have meant.
+/// Finds the "did you mean" suggestion for a misspelt word.
 package enum NearestKey {
-    /// The candidate with the smallest edit distance, if it is near enough to be a slip: a third of the length, at
-    /// least 2.
+    /// The candidate with the smallest edit distance, if that is small enough for a typo: up to 2, or a third of the
+    /// length.
     package static func of(_ word: String, in candidates: some Sequence<String>) -> String? {
         let nearest = candidates.map { (word: $0, distance: distance(word, $0)) }
             .min { ($0.distance, $0.word) < ($1.distance, $1.word) }

@@ -8,7 +8,7 @@ extension ConfigurationRules {
     /// The size of `sockaddr_un.sun_path`, without its terminator.
     private static let socketPathBytesMax = 107
 
-    /// See ``Configuration/mistakes``.
+    /// Finds settings that cannot work as intended. See ``Configuration/mistakes``.
     static func mistakes(_ configuration: Configuration) -> [String] {
         guard configuration.node.role.hasDatabase else { return [] }
         let (database, endpoints) = (configuration.database, configuration.galera.endpoints)

@@ -3,15 +3,15 @@ import Foundation
 import Proxy
 import WANLink
 
-/// What concerns several keys at once: values that follow from others, and combinations that make no sense.
+/// Rules that span several settings: derived defaults, and invalid combinations.
 enum ConfigurationRules {
     struct Violation: Equatable {
-        /// Where to fix it.
+        /// The setting at which the error is reported.
         var key: String
         var message: String
     }
 
-    /// Fills in what was not given and returns what does not go together.
+    /// Fills in derived defaults, and returns the rule violations.
     static func settle(_ configuration: inout Configuration, for use: Configuration.Use = .node) -> [Violation] {
         settleTimeouts(&configuration)
         settlePaths(&configuration)
@@ -34,7 +34,7 @@ enum ConfigurationRules {
             + backup(configuration)
     }
 
-    /// `wolfscale proxy` with a node's file asks that node, and its peers at the same API port.
+    /// With a node's configuration file, `wolfscale proxy` polls that node, and its peers at the same API port.
     private static func settleProxyFromNodeFile(_ configuration: inout Configuration) {
         guard let own = configuration.localAPI else { return }
         let hosts = (configuration.cluster.peers + [configuration.node.advertiseAddress ?? ""]).compactMap {
@@ -44,7 +44,7 @@ enum ConfigurationRules {
             ([own.host] + hosts).map { PeerAddress(host: $0, port: own.port).description }
         ).sorted()
         configuration.api.tls = configuration.apiCertificate != nil
-        // These describe the node's own agent.
+        // The API address and the tunnel setting belong to the node's agent, not to this proxy.
         configuration.given.remove("api.bind_address")
         configuration.proxy.tunnel = false
     }
@@ -59,7 +59,7 @@ enum ConfigurationRules {
         }
     }
 
-    /// Makes paths absolute: they are meant relative to the file they stand in.
+    /// Resolves relative paths against the folder of the configuration file.
     private static func settlePaths(_ configuration: inout Configuration) {
         if configuration.node.dataDirectory.isEmpty, !configuration.node.id.isEmpty {
             configuration.node.dataDirectory = "/var/lib/wolfscale/\(configuration.node.id)"
@@ -106,7 +106,7 @@ enum ConfigurationRules {
         return violations
     }
 
-    /// No later line of an option file undoes them.
+    /// Server options that are refused, because the agent cannot override them later in the option file.
     private static let harmfulOptions = [
         ("binlog_do_db", "writes to all other databases would be on this host only"),
         ("binlog_ignore_db", "writes to this database would be on this host only"),
@@ -295,6 +295,6 @@ enum ConfigurationRules {
 }
 
 extension PeerAddress {
-    /// Whether a listener here is reached by every address of the machine.
+    /// Whether this is a wildcard address, which listens on all interfaces.
     package var isWildcard: Bool { host == "0.0.0.0" || host == "::" || host == "*" }
 }

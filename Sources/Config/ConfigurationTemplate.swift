@@ -1,6 +1,6 @@
 /// The commented file that `wolfscale init` writes: every key with its meaning and its default.
 package enum ConfigurationTemplate {
-    /// - Parameter values: keys to set; all others are there as comments, with their defaults.
+    /// - Parameter values: The settings to write. All others appear as comments, with their defaults.
     package static func render(_ values: [String: SettingValue]) -> String {
         var lines = [
             "# WolfScale's configuration. A key that is commented out has the value shown; one marked (e.g.) has none.",

@@ -11,7 +11,7 @@ struct KeyFile {
     /// MariaDB ignores the rest of a longer password.
     private static let passwordBytesMax = 256
 
-    /// - Parameter serverOptions: They say how MariaDB's key file is encrypted.
+    /// - Parameter serverOptions: mariadbd's options, which say how its key file is encrypted.
     func entries(_ serverOptions: [String]) throws(ConfigurationError) -> [KeyRing.Entry] {
         let content = try Self.read(path)
         let lines = Self.lines(of: content)
@@ -51,7 +51,7 @@ struct KeyFile {
         }
         let filled = raw.indices.filter { !raw[$0].allSatisfy(\.isWhitespace) }
         let (first, last) = (filled.first ?? 0, filled.last ?? 0)
-        // The first line of a PEM file is long enough, but no secret.
+        // The first line of a PEM file is long enough for a key, but is not secret.
         let isKey = { (line: Line) in line.text.utf8.count >= Self.keyBytesMin && !line.text.hasPrefix("-----") }
         var keys = lines.prefix(while: isKey).map(entry)
         if keys.count < lines.count, var rest = joined(lines[keys.count].number - 1, last) {

@@ -15,14 +15,14 @@ package struct KeyRing: Sendable {
     package struct Entry: Sendable {
         package let key: MasterKey
         package let source: Source
-        /// The file and line, for people.
+        /// The file and line of the key, for display.
         package let location: String
         /// Whether this is several lines or a whole file, which earlier releases used as one key. Such a key only decrypts.
         package var isLegacy = false
     }
 
     package private(set) var entries: [Entry] = []
-    /// Why a file could not be read.
+    /// The errors of the key files that could not be read.
     package private(set) var problems: [Source: ConfigurationError] = [:]
     private let dataDirectory: String
 
@@ -114,7 +114,7 @@ extension Configuration {
         database.managed ? ServerOptions.value(of: "file_key_management_filename", in: database.serverOptions) : nil
     }
 
-    /// Why rows may lie in clear beside an encrypted database; nil when they don't.
+    /// A warning if the database is encrypted but the log or the backups are not; otherwise nil.
     var unencryptedWarning: String? {
         let isOn = { (name: String) in
             let value = ServerOptions.value(of: name, in: database.serverOptions)?.uppercased()

@@ -1,8 +1,8 @@
-/// `proxy.read_weights`: what share of the sessions a follower has, by the names of nodes.
+/// Parses `proxy.read_weights`: each follower's share of the read sessions, by node ID.
 package enum ReadWeights {
     static let weightMax = 1_000
 
-    /// - Returns: what is wrong, for people; nil when nothing is.
+    /// Returns an error message if the list of weights is invalid.
     static func problem(_ list: [String]) -> String? {
         var names: Set<String> = []
         for text in list {

@@ -3,7 +3,7 @@ import Foundation
 import Platform
 import Proxy
 
-/// Where a managed server's files lie, all under `node.data_dir`.
+/// The paths of a managed server's files, all under `node.data_dir`.
 package struct ServerPaths: Sendable {
     package let dataDirectory: String
 
@@ -12,7 +12,7 @@ package struct ServerPaths: Sendable {
     }
 
     package var data: String { dataDirectory + "/mariadb" }
-    /// Where the files of `data` are: an adopted server's may be on another disk, behind a link.
+    /// The real location of the server's data directory. An adopted server's may be on another disk, behind a symlink.
     package var files: String {
         do {
             let target = try FileManager.default.destinationOfSymbolicLink(atPath: data)
@@ -23,23 +23,24 @@ package struct ServerPaths: Sendable {
     package var socket: String { run + "/mariadbd.sock" }
     package var pidFile: String { run + "/mariadbd.pid" }
     package var optionFile: String { run + "/mariadbd.cnf" }
-    /// Statements that the server executes at each start.
+    /// The file of SQL statements that the server executes at each start.
     package var initFile: String { run + "/init.sql" }
-    /// Lets `mariadb-backup` log in.
+    /// The option file with the credentials for `mariadb-backup`.
     package var backupOptionFile: String { run + "/backup.cnf" }
-    /// Lets `mariadb-upgrade` log in.
+    /// The option file with the credentials for `mariadb-upgrade`.
     package var upgradeOptionFile: String { run + "/upgrade.cnf" }
-    /// A copy of another member's data, until it takes the place of `files`.
+    /// The staging directory for a copy of another member's data during a rebuild.
     package var copy: String { files + ".copy" }
-    /// What `files` was before; removed once the copy follows the log.
+    /// The previous data directory after a rebuild. It is removed once the copy replicates from the log.
     package var replaced: String { files + ".replaced" }
     package var errorLog: String { dataDirectory + "/mariadbd.err" }
     package var temporary: String { run + "/tmp" }
-    /// The argument by which our process is known among others.
+    /// The command-line argument that identifies our mariadbd among the host's processes.
     package var marker: String { "--defaults-file=" + optionFile }
 }
 
-/// The option file of a managed server: what the guarantee needs is set after what the user asked for, so that it wins.
+/// Generates a managed server's option file. The options that the guarantees need come last, and so override the
+/// user's.
 package struct ServerOptions: Sendable {
     package var paths: ServerPaths
     package var number: NodeNumber
@@ -48,9 +49,9 @@ package struct ServerOptions: Sendable {
     /// `database.server_options`: lines as in an option file, `name=value` or `name`.
     package var extra: [String]
     package var user: String?
-    /// Whether the agents beside it may tell it their clients' addresses.
+    /// Whether the server accepts PROXY protocol headers with client addresses from the local agent.
     package var takesProxyHeaders = false
-    /// `database.extra_hosts`
+    /// Additional addresses on which the server listens (`database.extra_hosts`).
     package var extraHosts: [String] = []
     /// Where the server listens instead of ``ServerPaths/socket``, which is then a link to it.
     package var socket: String?
@@ -77,7 +78,7 @@ package struct ServerOptions: Sendable {
         (extraHosts, socket) = (database.extraHosts, database.socket)
     }
 
-    /// The other options that the agent always sets, and the setting that decides each.
+    /// The path, address and identity options that the agent always sets, and the setting that decides each.
     package static let placement = [
         "datadir": "node.data_dir", "pid_file": "node.data_dir", "tmpdir": "node.data_dir",
         "log_error": "node.data_dir",
@@ -85,11 +86,11 @@ package struct ServerOptions: Sendable {
         "bind_address": "database.host", "port": "database.port",
     ]
 
-    /// The lines that the agent overrides with another value.
+    /// The user's server options that the agent overrides with another value.
     static func overridden(in lines: [String]) -> [(name: String, reason: String)] {
         lines.map(OptionLine.init(_:)).compactMap { line in
             if let owner = placement[line.name] { return (line.name, "\(owner) decides it") }
-            // The agent applies that one when the server becomes the leader.
+            // The agent applies the user's `event_scheduler` when the server becomes the leader.
             guard line.name != "event_scheduler",
                 let own = guarantee.first(where: { OptionLine($0.option).name == line.name }),
                 !line.means(own.value)
@@ -98,12 +99,13 @@ package struct ServerOptions: Sendable {
         }
     }
 
-    /// What the agent owns. Each carries its reason, which `wolfscale validate` also prints for attached servers.
+    /// The server options that the guarantees depend on. `wolfscale validate` prints their reasons for attached
+    /// servers.
     package static let guarantee: [(option: String, value: String, reason: String)] = [
         ("log_bin", "binlog", "the binlog is what is replicated"),
         ("binlog_format", "ROW", "statements may give other rows elsewhere"),
         ("binlog_checksum", "CRC32", "events are verified from end to end"),
-        // `loose`: servers before 10.8 do not know it.
+        // The prefix `loose` is needed because servers before 10.8 lack this option.
         ("loose_binlog_alter_two_phase", "OFF", "followers would wait for ever after a failover"),
         ("log_bin_compress", "OFF", "some definitions are adapted for followers; the log itself is compressed"),
         ("log_slave_updates", "ON", "any node may be the next primary"),
@@ -123,25 +125,25 @@ package struct ServerOptions: Sendable {
         ("relay_log_recovery", "ON", "a crashed replica fetches again what it had not applied"),
         ("slave_parallel_mode", "optimistic", "followers keep up with the leader"),
         ("log_bin_trust_function_creators", "ON", "followers must accept every function that the leader accepts"),
-        // `loose`: servers before 11.4 do not know it.
+        // The prefix `loose` is needed because servers before 11.4 lack this option.
         ("loose_slave_connections_needed_for_purge", "0", "followers have no replicas, and must still purge binlogs"),
     ]
 
-    /// From where this machine's agent connects to a server that listens on `host`.
+    /// The source addresses from which the local agent connects to a server that listens on `host`.
     package static func ownAddresses(_ host: String) -> [String] {
         let loopback = ["127.0.0.1", "::1"]
         return IPAddress(host) == nil || loopback.contains(host) ? loopback : loopback + [host]
     }
 
-    /// What `database.server_options` says; a name alone switches an option on.
+    /// An option's value in `database.server_options`. An option without a value counts as ON.
     package func value(of name: String) -> String? { Self.value(of: name, in: extra) }
 
     package static func value(of name: String, in lines: [String]) -> String? {
         lines.map(OptionLine.init(_:)).last { $0.name == name }.map { $0.value ?? "ON" }
     }
 
-    /// Lets the server delete old binary logs, which it does whenever it begins a new one. It would also do so when it starts. But after an
-    /// outage of days, the old ones may hold what only this database has, and the agent must export that first.
+    /// The statement that enables binlog expiry at runtime. In the option file, it would also purge at startup. After a
+    /// long outage that could delete orphaned transactions before the agent has exported them.
     package var binlogExpiry: String {
         for name in ["binlog_expire_logs_seconds", "expire_logs_days"] {
             if let value = value(of: name), Double(value) != nil { return "SET GLOBAL \(name) = \(value)" }
@@ -161,7 +163,7 @@ package struct ServerOptions: Sendable {
             // From 11.5 on the default collations differ from earlier releases'; members may run different ones.
             "loose_character_set_collations=",
             "max_connections=500",
-            // A new leader searches its last file from the beginning before anybody can commit.
+            // Binlog files are kept small, because a new leader scans its last one before it can commit.
             "max_binlog_size=128M",
             // An update writes a value twice into one event, and no binlog stream carries events over 1 GB.
             "max_allowed_packet=256M",

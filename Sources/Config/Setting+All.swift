@@ -1,16 +1,16 @@
-/// Every key there is but those of `[[galera.endpoint]]`, in the order in which files show them.
+/// All settings except those of `[[galera.endpoint]]`, in the order of the generated file.
 extension Setting {
     package static let all: [Setting] =
         node + database + replication + wal + cluster + tls + link + relay + galera + api + proxy + backup + log
 
-    /// Keys of earlier releases that have no effect any more, and why. Files that have them stay correct.
+    /// Obsolete settings, with the reason. They are accepted with a notice.
     static let retired = [
         "proxy.busy_poll_us": "the proxy no longer polls for a single client's next packet"
     ]
 
     package static let sections: [String] = all.map(\.section).reduce(into: []) { if $0.last != $1 { $0.append($1) } }
     static let byKey = Dictionary(uniqueKeysWithValues: all.map { ($0.key, $0) })
-    /// What an entry of `[[galera.endpoint]]` may hold.
+    /// The keys that a `[[galera.endpoint]]` section accepts.
     static let endpointKeys = ["host", "port", "weight"]
 
     private static let node: [Setting] = [

@@ -1,4 +1,4 @@
-/// The kinds of settings, each with the way into ``Configuration``.
+/// Constructors that bind each type of setting to a property of ``Configuration``.
 extension Setting {
     typealias Path<Value> = WritableKeyPath<Configuration, Value> & Sendable
 

@@ -2,14 +2,14 @@ import ClusterCore
 import Platform
 import WANLink
 
-/// A value as it stands in the file or the environment.
+/// A setting's value, as read from the file or the environment.
 package enum SettingValue: Sendable, Equatable, CustomStringConvertible {
     case text(String)
     case integer(Int)
     case boolean(Bool)
     case list([String])
 
-    /// As TOML writes it.
+    /// The value in TOML syntax.
     package var description: String {
         switch self {
         case .text(let text): text.quoted
@@ -20,14 +20,14 @@ package enum SettingValue: Sendable, Equatable, CustomStringConvertible {
     }
 }
 
-/// One key: its name, what it takes, what it means, and where in ``Configuration`` it goes. The default is what
-/// `Configuration()` has there.
+/// Describes one setting: its name, type, documentation and property in ``Configuration``. The property's initial value
+/// is the default.
 package struct Setting: Sendable {
     package enum Kind: Sendable, Equatable {
         case text
-        /// As text, and shown by nothing.
+        /// A string that is never printed.
         case secret
-        /// `host:port`; 0 as the port only where any free one will do.
+        /// A `host:port` address. With `anyPort`, port 0 is allowed and selects a free port.
         case address(anyPort: Bool)
         case path
         case integer(ClosedRange<Int>)
@@ -40,20 +40,20 @@ package struct Setting: Sendable {
     package let section: String
     package let name: String
     package let kind: Kind
-    /// What it means, for the file that `wolfscale init` writes and for docs/settings.md.
+    /// The setting's description, for the file that `wolfscale init` writes and for docs/settings.md.
     let doc: String
-    /// What to write in that file after a `#` when there is no default.
+    /// The example value that the generated file shows if the setting has no default.
     let example: String
     package let read: @Sendable (Configuration) -> SettingValue?
-    /// Gets a value that fits ``kind``.
+    /// Stores a value in the configuration. The value must be valid for ``kind``.
     package let write: @Sendable (inout Configuration, SettingValue) -> Void
 
     package var key: String { "\(section).\(name)" }
-    /// `WOLFSCALE_SECTION_KEY`.
+    /// The environment variable that overrides the setting: `WOLFSCALE_SECTION_KEY`.
     package var variable: String { "WOLFSCALE_\(section.uppercased())_\(name.uppercased())" }
     var fallback: SettingValue? { read(Configuration()) }
 
-    /// What a fitting value is, in words.
+    /// Describes the valid values, for error messages.
     var wanted: String {
         switch kind {
         case .text, .secret: "a text in quotes"
@@ -81,7 +81,7 @@ package struct Setting: Sendable {
         }
     }
 
-    /// Reads the text of an environment variable; nil when it does not fit.
+    /// Parses the value of an environment variable; nil if it is invalid.
     func parse(_ text: String) -> SettingValue? {
         let value: SettingValue?
         switch kind {

@@ -18,7 +18,7 @@ package struct StandardErrorLog: LogHandler {
     package var metadata: Logger.Metadata = [:]
     package var metadataProvider: Logger.MetadataProvider?
 
-    /// Makes this the handler of every logger from now on. Once a process.
+    /// Installs this handler for all loggers. Call it once per process.
     package static func bootstrap(level: Configuration.LogLevel, format: Configuration.LogFormat) {
         let level = Logger.Level(rawValue: level.rawValue) ?? .info
         LoggingSystem.bootstrap { StandardErrorLog(label: $0, format: format, logLevel: level) }
@@ -63,9 +63,9 @@ private func fwriteDescriptor(_ bytes: UnsafeRawBufferPointer) -> Int {
     write(STDERR_FILENO, bytes.baseAddress, bytes.count)
 }
 
-/// How a log line looks.
+/// Formats log lines as text or JSON.
 enum LogLine {
-    /// `2026-11-23T05:44:51.123Z info  a sentence key=value key="a value"`
+    /// Formats a log line such as `2026-11-23T05:44:51.123Z info  a sentence key=value key="a value"`.
     static func text(time: String, level: Logger.Level, message: String, metadata: Logger.Metadata) -> String {
         var line = "\(time) \(level.rawValue.padding(toLength: 8, withPad: " ", startingAt: 0)) \(oneLine(message))"
         for (key, value) in metadata.sorted(by: { $0.key < $1.key }) {
@@ -77,7 +77,7 @@ enum LogLine {
         return line
     }
 
-    /// `{"time":…,"level":…,"label":…,"message":…,` and the metadata's own keys `}`
+    /// Formats a log line as a JSON object with `time`, `level`, `label`, `message` and the metadata's keys.
     static func json(
         time: String, level: Logger.Level, label: String, message: String, metadata: Logger.Metadata
     ) -> String {
@@ -101,7 +101,7 @@ enum LogLine {
         }
     }
 
-    /// What comes from peers and databases must not begin a line of its own.
+    /// Replaces control characters, so that text from peers and databases cannot forge a log line.
     private static func oneLine(_ text: String) -> String {
         guard text.unicodeScalars.contains(where: { $0.value < 0x20 || $0.value == 0x7F }) else { return text }
         return String(
@@ -113,7 +113,7 @@ enum LogLine {
 enum LogTime {
     static func now() -> Int { Int(Date().timeIntervalSince1970 * 1_000) }
 
-    /// - Parameter milliseconds: since 1970.
+    /// - Parameter milliseconds: The time since the Unix epoch.
     static func text(of milliseconds: Int) -> String {
         var seconds = milliseconds / 1_000
         var parts = tm()

@@ -1,6 +1,6 @@
-/// The release, as `wolfscale --version` and `GET /status` say it.
+/// The release number that `wolfscale --version` and `GET /status` report.
 package enum AgentVersion {
     package static let text = "0.1.0"
-    /// This program, for commands that start an agent.
+    /// The path of the running executable, for commands that start an agent.
     package static let executable = "/proc/self/exe"
 }

@@ -2,8 +2,9 @@ import CLinux
 import Foundation
 import Glibc
 
-/// Starts children that inherit nothing of ours but their output. `Foundation.Process` will not do: its children hold the sockets by
-/// which it notices their end, so a daemon that a command leaves behind would keep it waiting for ever.
+/// Starts child processes that inherit no file descriptors besides their standard streams. `Foundation.Process` is
+/// unsuitable: it detects exit through a socket that the child inherits, so it would wait forever for a daemon that a
+/// command leaves behind.
 package enum ChildProcess {
     /// The environment of a program that the agent starts. Other programs get neither our settings, which may hold secrets, nor the
     /// keys of the backup bucket. No child gets systemd's socket: `mariadbd` would report its own state as that of the service.
@@ -13,12 +14,11 @@ package enum ChildProcess {
         }
     }
 
-    /// Starts `arguments[0]` in a process group of its own.
+    /// Starts `arguments[0]` in its own process group.
     ///
-    /// - Parameters:
-    ///   - log: where its messages go, and its output unless `output` takes it.
-    ///   - input: what it reads; nothing if it is missing.
-    ///   - isOwn: whether it is a command of ours for this node, which has our settings.
+    /// - Parameter log: The file for standard error, and for standard output unless `output` is given.
+    /// - Parameter input: Standard input; `/dev/null` if nil.
+    /// - Parameter isOwn: Whether the child is a `wolfscale` command for this node, which inherits our settings.
     package static func spawn(
         _ arguments: [String], log: String, input: Descriptor? = nil, output: Descriptor? = nil, isOwn: Bool = false
     ) throws(ControlError) -> pid_t {
@@ -36,15 +36,15 @@ package enum ChildProcess {
         var attributes = posix_spawnattr_t()
         posix_spawnattr_init(&attributes)
         defer { posix_spawnattr_destroy(&attributes) }
-        // The agent ignores or blocks some signals; the child starts with none of that.
+        // The child must not inherit the signals that the agent ignores or blocks.
         var none = sigset_t()
         var all = sigset_t()
         sigemptyset(&none)
         sigfillset(&all)
         posix_spawnattr_setsigmask(&attributes, &none)
         posix_spawnattr_setsigdefault(&attributes, &all)
-        // A process group, not a session: with the kernel's autogroup a session of its own would weigh as much as the agent's
-        // whole session, and the agent would get too little of the processor to answer commits quickly.
+        // A new process group, not a new session: the kernel's autogroup scheduling would give a new session as much
+        // CPU as the agent's whole session, and the agent could not acknowledge commits quickly.
         posix_spawnattr_setpgroup(&attributes, 0)
         posix_spawnattr_setflags(
             &attributes,
@@ -61,9 +61,9 @@ package enum ChildProcess {
         return pid
     }
 
-    /// Waits for a child's end and reaps it.
+    /// Waits for a child process to exit, and reaps it.
     ///
-    /// - Returns: its exit status, as a shell gives it; nil when it had not ended in time.
+    /// - Returns: The exit status as a shell reports it, or nil on timeout.
     package static func wait(for pid: pid_t, within limit: Duration = .seconds(1_000_000)) -> Int32? {
         let descriptor = wolfscale_pidfd_open(pid)
         if descriptor >= 0 {
@@ -79,10 +79,10 @@ package enum ChildProcess {
         return status & 0x7f == 0 ? (status >> 8) & 0xff : 128 + (status & 0x7f)
     }
 
-    /// Runs a command line of the administrator's through `/bin/sh`, and ends it when it takes longer than `limit`. Daemons that it
-    /// leaves behind live on. Blocks.
+    /// Runs a configured command line through `/bin/sh`, and kills it after `limit`. Daemons that it started keep
+    /// running. Blocks.
     ///
-    /// - Returns: what it printed on both outputs.
+    /// - Returns: Its standard output and standard error.
     @discardableResult
     package static func shell(_ command: String, key: String, within limit: Duration = .seconds(120))
         throws(ControlError) -> String

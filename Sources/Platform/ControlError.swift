@@ -1,10 +1,10 @@
-/// Why a server could not be brought to do what it should. The text says what to do next.
+/// A failure to start, stop or reconfigure a MariaDB server. The text includes the remedy.
 package enum ControlError: Error, CustomStringConvertible, Equatable {
     case cannotStart(String)
     /// The server refuses to start in the role of a replica (MDEV-33465: the tail of its binlog can't be undone).
     case refusesReplicaRole(String)
     case portInUse(String)
-    /// The files are damaged, so it will never start again.
+    /// The server's data files are damaged, so it will never start again.
     case damaged(String)
     case commandFailed(String)
     case unresponsive(String)

@@ -2,7 +2,7 @@ import CLinux
 import Foundation
 import Glibc
 
-/// A file, pipe or socket that is used from threads that may wait.
+/// A file descriptor (file, pipe or socket) for blocking I/O.
 package struct Descriptor: Sendable {
     package let number: CInt
 
@@ -17,14 +17,14 @@ package struct Descriptor: Sendable {
         package var description: String { String(cString: strerror(code)) }
     }
 
-    /// Closed in children. - Returns: the end to read from, and the one to write to.
+    /// Creates a close-on-exec pipe, and returns its read end and its write end.
     package static func pipe() throws(Failure) -> (Descriptor, Descriptor) {
         var ends: [CInt] = [0, 0]
         guard wolfscale_pipe(&ends) == 0 else { throw Failure(code: errno) }
         return (Descriptor(ends[0]), Descriptor(ends[1]))
     }
 
-    /// Two connected sockets.
+    /// Creates a pair of connected Unix sockets.
     package static func socketPair() throws(Failure) -> (Descriptor, Descriptor) {
         var ends: [CInt] = [0, 0]
         let type = CInt(SOCK_STREAM.rawValue) | CInt(SOCK_CLOEXEC.rawValue)
@@ -34,16 +34,16 @@ package struct Descriptor: Sendable {
 
     package func close() { _ = Glibc.close(number) }
 
-    /// Ends both directions; whoever waits on the socket wakes up.
+    /// Shuts the socket down in both directions, which wakes any thread that is blocked on it.
     package func shutDown() { _ = shutdown(number, CInt(SHUT_RDWR)) }
 
-    /// Whether there is something to read, or the end.
+    /// Whether data or end of file can be read within `limit`.
     package func isReadable(within limit: Duration) -> Bool {
         var wait = pollfd(fd: number, events: Int16(POLLIN), revents: 0)
         return poll(&wait, 1, Int32(clamping: Int64(limit / .milliseconds(1)))) > 0
     }
 
-    /// What is there, at most `count` bytes; empty at the end.
+    /// Reads at most `count` bytes. Returns none at end of file.
     package func read(upTo count: Int) throws(Failure) -> [UInt8] {
         var failure: CInt = 0
         let bytes = [UInt8](unsafeUninitializedCapacity: count) { space, filled in
@@ -56,7 +56,7 @@ package struct Descriptor: Sendable {
         return bytes
     }
 
-    /// Exactly `count` bytes; fewer at the end.
+    /// Reads exactly `count` bytes, or fewer at end of file.
     package func read(exactly count: Int) throws(Failure) -> [UInt8] {
         var bytes: [UInt8] = []
         while bytes.count < count {
@@ -78,7 +78,7 @@ package struct Descriptor: Sendable {
     }
 }
 
-/// Work that may wait for minutes gets a thread of its own.
+/// Runs work that may block for minutes on a dedicated thread.
 package enum BlockingThread {
     package static func run<T: Sendable>(
         _ name: String, _ body: @escaping @Sendable () throws -> T

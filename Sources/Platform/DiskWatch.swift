@@ -2,7 +2,7 @@ import ClusterCore
 import Logging
 import Probes
 
-/// Knows whether the disk under a directory completes writes. (I18)
+/// Detects when the disk under a directory hangs or fails writes. (I18)
 @NodeLoop
 package final class DiskWatch {
     private let probe: DiskProbe
@@ -10,7 +10,7 @@ package final class DiskWatch {
     private let logger: Logger
     private var detector = StallDetector()
     private var lastProgress: (work: Int, deviceBytes: UInt64?)?
-    /// As `the disk of /data has completed no write for 5 s`; nil while the disk works.
+    /// A description of the disk's failure; nil while the disk works.
     package private(set) var fault: String?
 
     /// The time between two calls of ``check(work:)``.
@@ -28,7 +28,8 @@ package final class DiskWatch {
     /// Whether the disk may be about to count as hung. Such a member is no better choice than a stalled leader.
     package var isSuspect: Bool { fault != nil || detector.idleChecks * 2 >= checksMax }
 
-    /// - Parameter work: Changes whenever the disk's user has completed a write. A disk that is slow is not hung.
+    /// - Parameter work: A value that changes whenever the caller completes a write, so that a slow disk does not count
+    ///   as hung.
     package func check(work: some Hashable) {
         let sample = probe.sample
         let progress = (work: work.hashValue, deviceBytes: sample.inFlight == nil ? nil : sample.device?.writtenBytes)

@@ -20,7 +20,7 @@ package enum DurableFile {
     package static func write(
         _ bytes: [UInt8], to path: String, mode: mode_t = 0o600, replacing: Bool = true
     ) throws(CommandFailure) {
-        // Two processes may write the same file.
+        // The temporary name includes the PID, because two processes may write the same file.
         let draft = "\(path).\(getpid()).new"
         unlink(draft)
         let file = open(draft, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode)
@@ -57,7 +57,7 @@ package enum DurableFile {
         try sync(parent(of: path))
     }
 
-    /// Gives a draft its final name, after everything in it is on disk.
+    /// Syncs a temporary file or directory, and then renames it to its final path.
     package static func publish(_ draft: String, as path: String) throws(CommandFailure) {
         try syncTree(draft)
         try move(draft, to: path)
@@ -83,7 +83,7 @@ package enum DurableFile {
         try publish(draft, as: path)
     }
 
-    /// Removes a file or directory, if it exists. A directory loses its name first, so that nobody finds half of it.
+    /// Removes a file or directory, if it exists. A directory is renamed first, so that it is never seen half deleted.
     package static func remove(_ path: String) throws(CommandFailure) {
         let doomed = path + ".removing"
         try delete(doomed)
@@ -131,7 +131,7 @@ package enum DurableFile {
         guard geteuid() == 0, path.contains("/"), stat(parent(of: path), &status) == 0, status.st_uid != 0 else {
             return
         }
-        // If this fails, the agent reports that it cannot read the file.
+        // If chown fails, the agent later reports that it cannot read the file.
         if chown(path, status.st_uid, status.st_gid) == 0 { try? sync(path) }
     }
 

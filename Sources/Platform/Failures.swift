@@ -1,13 +1,13 @@
-/// Why the agent can't start or go on. The text says what to do.
+/// An error that keeps the agent from starting or continuing. The text includes the remedy.
 package struct AgentError: Error, CustomStringConvertible {
     package var description: String
     package init(_ description: String) { self.description = description }
 }
 
-/// Why a command did not do what it was asked, for the person at the terminal. The command exits with status 1.
+/// The failure of a CLI command, as a message for the user. The command exits with status 1.
 package struct CommandFailure: Error, Equatable, CustomStringConvertible {
     package var description: String
-    /// The request may have been carried out all the same.
+    /// True if the request may have taken effect despite the error.
     package var isOutcomeUnknown: Bool
 
     package init(_ description: String, isOutcomeUnknown: Bool = false) {
@@ -16,7 +16,7 @@ package struct CommandFailure: Error, Equatable, CustomStringConvertible {
     }
 }
 
-/// One thing that was looked at.
+/// The outcome of one check, such as those of `wolfscale validate`.
 package struct Check: Encodable, Equatable {
     package enum Result: String, Encodable {
         case ok
@@ -24,10 +24,10 @@ package struct Check: Encodable, Equatable {
         case failed
     }
 
-    /// A word for programs.
+    /// The check's machine-readable identifier.
     var name: String
     package var result: Result
-    /// A sentence with the remedy when there is something to fix.
+    /// The finding as a sentence, with the remedy if something needs fixing.
     package var message: String
 
     package init(_ name: String, _ result: Result, _ message: String) {

@@ -15,7 +15,7 @@ package struct FileStatus: Sendable, Equatable {
     private let changedSeconds: Int
     private let changedNanoseconds: Int
 
-    /// Blocks. If the result is nil, `errno` says why.
+    /// Calls `stat`, which blocks. If the result is nil, `errno` holds the reason.
     package init?(_ path: String, followingLinks: Bool = true) {
         var status = stat()
         guard (followingLinks ? stat(path, &status) : lstat(path, &status)) == 0 else { return nil }

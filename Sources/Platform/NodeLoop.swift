@@ -1,8 +1,8 @@
 import NIOCore
 import NIOPosix
 
-/// The one thread on which everything of this node runs that must be quick or ordered: the capture, Raft, the links, the relay.
-/// Disks, SQL sessions and HTTP have threads of their own and come back here with their results.
+/// The single thread for a node's latency-sensitive and ordered work: binlog capture, Raft, peer links and the relay.
+/// Disk I/O, SQL sessions and HTTP run on other threads and deliver their results here.
 @globalActor
 package actor NodeLoop {
     package static let shared = NodeLoop()
@@ -11,23 +11,23 @@ package actor NodeLoop {
 
     package nonisolated var unownedExecutor: UnownedSerialExecutor { Self.eventLoop.executor.asUnownedSerialExecutor() }
 
-    /// Runs `body` at once. For callbacks that NIO makes on the loop.
+    /// Runs `body` synchronously, for NIO callbacks that already run on the node's event loop.
     ///
-    /// - Precondition: the caller is on the loop.
+    /// - Precondition: The caller is on that loop.
     package nonisolated static func assumeIsolated<T: Sendable>(_ body: @NodeLoop () throws -> T) rethrows -> T {
         shared.preconditionIsolated()
         return try withoutActuallyEscaping(body) { body in
-            // As MainActor.assumeIsolated does: the isolation was checked just now.
+            // The cast is safe because the isolation was just checked. MainActor.assumeIsolated does the same.
             try unsafeBitCast(body, to: (() throws -> T).self)()
         }
     }
 
-    /// Runs `body` on the loop and returns what it gives.
+    /// Runs `body` on the node's event loop and returns its result.
     package nonisolated static func run<T: Sendable>(_ body: @NodeLoop @Sendable () throws -> T) async rethrows -> T {
         try await body()
     }
 
-    /// Runs `body` on the loop soon.
+    /// Schedules `body` on the node's event loop without waiting for it.
     package nonisolated static func enqueue(_ body: @escaping @NodeLoop @Sendable () -> Void) {
         eventLoop.execute { assumeIsolated(body) }
     }

@@ -2,7 +2,7 @@ import Foundation
 
 /// One line of a MariaDB option file: `name`, or `name = value` with optional quotes.
 package struct OptionLine: Sendable, Equatable, CustomStringConvertible {
-    /// With underscores, and without the prefix `loose_`.
+    /// The option's name, normalised: with underscores, and without the prefix `loose_`.
     package var name: String
     package var value: String?
     /// Whether a server that does not know the option skips it.
@@ -38,7 +38,7 @@ package struct OptionLine: Sendable, Equatable, CustomStringConvertible {
         return fullName + "=" + (needsQuotes ? value.quoted : value)
     }
 
-    /// Whether the value equals `other`, in any spelling of a switch.
+    /// Whether the option's value equals `other`, treating 1, ON and TRUE (and 0, OFF and FALSE) as equal.
     package func means(_ other: String) -> Bool {
         let synonyms = ["1": "ON", "TRUE": "ON", "0": "OFF", "FALSE": "OFF"]
         return Set([value ?? "ON", other].map { synonyms[$0.uppercased()] ?? $0.uppercased() }).count == 1
@@ -46,7 +46,7 @@ package struct OptionLine: Sendable, Equatable, CustomStringConvertible {
 }
 
 extension String {
-    /// In quotation marks, as TOML and JSON write it.
+    /// The string as a quoted and escaped TOML or JSON literal.
     package var quoted: String {
         var quoted = "\""
         for scalar in unicodeScalars {

@@ -3,7 +3,7 @@ import CoreFoundation
 import Glibc
 import WANLink
 
-/// Whether a port could be listened on: binds it for a moment and lets it go.
+/// Tests whether a TCP port is available by binding it briefly.
 package enum PortProbe {
     package enum Answer: Equatable {
         case free
@@ -33,7 +33,7 @@ package enum PortProbe {
 }
 
 extension PortProbe {
-    /// One of loopback that nobody uses now.
+    /// Returns a loopback port that is currently unused.
     package static func freePort() throws(CommandFailure) -> Int {
         for _ in 0..<100 {
             let port = Int.random(in: 20_000..<32_000)
@@ -43,7 +43,7 @@ extension PortProbe {
     }
 }
 
-/// Whether an agent runs on a data directory, without disturbing it.
+/// Tests a data directory's lock file to find out whether an agent is running on it.
 package enum AgentLock {
     package enum State: Equatable {
         case held

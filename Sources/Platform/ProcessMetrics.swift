@@ -8,11 +8,11 @@ import Probes
     import Darwin
 #endif
 
-/// The agent's process, by the names that Prometheus' own clients use.
+/// CPU, memory and descriptor metrics of the agent's process, under Prometheus' standard names.
 package enum ProcessMetrics {
     private static let startTime = Date().timeIntervalSince1970
 
-    /// Reads `/proc`; what is not there is left out.
+    /// Collects the process metrics. Values that `/proc` does not provide are omitted.
     package static func families() -> [MetricFamily] {
         var usage = rusage()
         getrusage(__rusage_who_t(RUSAGE_SELF.rawValue), &usage)
@@ -39,7 +39,7 @@ package enum ProcessMetrics {
         ]
     }
 
-    /// Called at the start, so that the time is right.
+    /// Records the process's start time. Call it at startup.
     package static func begin() { _ = startTime }
 
     private static func openDescriptors() -> Double? {

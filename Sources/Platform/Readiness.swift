@@ -3,8 +3,8 @@ import Foundation
 import Glibc
 import NIOConcurrencyHelpers
 
-/// Knows when every one of the agent's services is ready, and says so once: to systemd, so that units ordered after it find an
-/// API and a proxy that answer.
+/// Reports once when all of the agent's services are ready, so that systemd units ordered after the agent find the API
+/// and the proxy listening.
 package final class Readiness: Sendable {
     package enum Service: Sendable, Hashable { case node, api, proxy }
 
@@ -22,9 +22,9 @@ package final class Readiness: Sendable {
     }
 }
 
-/// Tells systemd how the agent is (`sd_notify(3)`), when it was started by it.
+/// Reports the agent's state to systemd (`sd_notify(3)`), if systemd started it.
 package enum SystemdNotifier {
-    /// - Parameter state: Lines as `READY=1`.
+    /// - Parameter state: `sd_notify` assignments such as `READY=1`, one per line.
     package static func send(_ state: String) {
         guard let path = ProcessInfo.processInfo.environment["NOTIFY_SOCKET"], !path.isEmpty else { return }
         let descriptor = socket(AF_UNIX, Int32(SOCK_DGRAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)

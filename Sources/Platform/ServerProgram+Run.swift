@@ -7,7 +7,7 @@ extension ServerProgram {
         throw ControlError.cannotStart("\(name) is not installed; on Debian: apt-get install \(package)")
     }
 
-    /// Runs a program to its end; its output is in the error when it fails.
+    /// Runs a program until it exits. If it fails, the error includes its output.
     @discardableResult
     package static func run(_ program: String, _ arguments: [String], output: String? = nil) throws -> String {
         let process = Process()

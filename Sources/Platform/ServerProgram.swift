@@ -1,9 +1,9 @@
 import Foundation
 import Probes
 
-/// MariaDB's programs on this machine.
+/// Finds and runs MariaDB's executables on this machine.
 package enum ServerProgram {
-    /// Looks in `PATH` and where Debian and Red Hat put servers.
+    /// Searches for an executable in `PATH` and in the server directories of Debian and Red Hat.
     package static func find(_ name: String) -> String? {
         let path = ProcessInfo.processInfo.environment["PATH"] ?? ""
         let folders =
@@ -32,14 +32,14 @@ package enum ServerProgram {
         return Check("mariadbd", .ok, "\(server) is MariaDB \(version)")
     }
 
-    /// The names of the options that a server takes without plugins.
+    /// The names of the options that mariadbd accepts without plugins.
     package static func optionNames(of server: String) -> Set<String> {
         let lines = run(server, ["--no-defaults", "--verbose", "--help"])?.split(separator: "\n") ?? []
         return Set(
             lines.compactMap { $0.prefixMatch(of: /\s{2}(?:-., )?--([\w-]+)/).map { OptionLine(String($0.1)).name } })
     }
 
-    /// What a server says about the first option that it does not take. It only reads them, and ends.
+    /// mariadbd's error message for the first option that it rejects. It only parses the options, and does not start.
     package static func refusal(of options: [String], by server: String) -> String? {
         let arguments =
             ["--no-defaults"] + options.filter { !$0.isEmpty && !$0.hasPrefix("#") }.map { OptionLine($0).argument } + [

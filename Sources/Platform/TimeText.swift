@@ -9,7 +9,7 @@ extension Date {
     }
 }
 
-/// For an estimate: `40 s`, `12 min`, `3 h 5 min`.
+/// Formats an estimated duration: `40 s`, `12 min`, `3 h 5 min`.
 package func roughTime(seconds: Double) -> String {
     let whole = Int(min(max(seconds, 0), 1e9).rounded(.up))
     if whole < 120 { return "\(whole) s" }

@@ -9,8 +9,8 @@ import Platform
     import Darwin
 #endif
 
-/// The HTTP API's tokens as one member keeps them: `<data_dir>/api/tokens.json`. `wolfscale token` and the agent both change it, one at
-/// a time. Everything here blocks.
+/// A member's copy of the HTTP API's tokens: `<data_dir>/api/tokens.json`. `wolfscale token` and the agent both change
+/// it, under a file lock. All calls block.
 package struct APITokenFile: Sendable {
     private static let bytesMax: UInt64 = 4 << 20
 
@@ -19,7 +19,7 @@ package struct APITokenFile: Sendable {
 
     package init(dataDirectory: String) { folder = dataDirectory + "/api" }
 
-    /// Empty when there is none.
+    /// Reads the tokens. A missing file counts as an empty list.
     package func read(now: Date = Date()) throws(AgentError) -> TokenBook {
         guard let stamp = FileStatus(path) else { return TokenBook() }
         guard stamp.bytes <= Self.bytesMax else { throw AgentError("\(path) is larger than any list of tokens") }
@@ -34,7 +34,7 @@ package struct APITokenFile: Sendable {
         }
     }
 
-    /// Reads it, lets `body` change it, and writes it if that changed anything; nobody else does meanwhile.
+    /// Lets `body` change the tokens under the file lock, and writes them back if they changed.
     package func update<Value>(
         now: Date = Date(), _ body: (inout TokenBook) throws -> Value
     ) throws -> (value: Value, book: TokenBook, stamp: FileStatus?) {
@@ -52,7 +52,7 @@ package struct APITokenFile: Sendable {
         return (value, book, stamp)
     }
 
-    /// It is let go by closing the descriptor, or with the process.
+    /// Takes the token file's exclusive lock. Closing the returned descriptor, or exiting, releases it.
     private func takeLock() throws(AgentError) -> CInt {
         let path = folder + "/lock"
         let descriptor = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600)

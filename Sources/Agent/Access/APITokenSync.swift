@@ -8,8 +8,8 @@ import Platform
 import Replication
 import WANLink
 
-/// Keeps the API's tokens the same on all members, without a leader: each report says what its sender knows in one fingerprint, and who
-/// finds another one than its own sends all it has. Takes changes of the file without a restart.
+/// Replicates the API tokens by gossip, without a leader. Each member's report carries a fingerprint of its tokens, and
+/// a member that sees a different one sends its whole list. Changes to the file take effect without a restart.
 @NodeLoop
 final class APITokenSync {
     nonisolated let directory: TokenDirectory
@@ -23,15 +23,14 @@ final class APITokenSync {
     private var complaint: String?
     private var isBusy = false
     private var schedules: [NodeNumber: TokenSendSchedule] = [:]
-    /// Lists that arrived while the file was being read or written.
+    /// Token lists from peers that arrived while the file was being read or written.
     private var queued: [NodeNumber: ByteBuffer] = [:]
     private var timer: RepeatedTask?
     private var records: [TokenRecord] = []
     private var journal: @Sendable (String) -> Void = { _ in }
 
-    /// Reads the tokens that this member has.
     init(_ file: APITokenFile, network: PeerNetwork, threads: NIOThreadPool, logger: Logger) throws(AgentError) {
-        // The stamp first: what is written in between is seen at the next look.
+        // Stat the file before reading it, so that the next poll detects a write in between.
         let stamp = file.stamp
         let book = try file.read()
         self.file = file
@@ -57,7 +56,7 @@ final class APITokenSync {
 
     func stop() { timer?.cancel() }
 
-    /// What was read or made on another thread.
+    /// The content of the token file, read and encoded off the node's event loop.
     private struct Known: Sendable {
         var book: TokenBook
         var stamp: FileStatus?
@@ -80,7 +79,7 @@ final class APITokenSync {
         }
     }
 
-    /// Another member's tokens have come.
+    /// Merges a token list from a peer into the local file.
     func received(_ bytes: ByteBuffer, from peer: NodeNumber) {
         guard !isBusy else { return queued[peer] = bytes }
         let file = file
@@ -91,7 +90,7 @@ final class APITokenSync {
         }
     }
 
-    /// A report has come with what its sender knows; nil from an agent that knows of no tokens.
+    /// Sends our tokens to a peer whose report has a different fingerprint. Releases without tokens report nil.
     func heard(_ theirs: String?, from peer: NodeNumber, now: ClusterCore.Instant) {
         guard let theirs, theirs != fingerprint, let payload else { return }
         guard schedules[peer, default: TokenSendSchedule()].claim(own: fingerprint, theirs: theirs, now: now) else {
@@ -115,7 +114,7 @@ final class APITokenSync {
         }
     }
 
-    /// One job at a time. A poll that is dropped here is repeated by the timer.
+    /// Runs one operation on the token file at a time. A poll that is dropped here is repeated by the timer.
     private func run(_ work: @escaping @Sendable () throws -> Known?) {
         guard !isBusy else { return }
         isBusy = true

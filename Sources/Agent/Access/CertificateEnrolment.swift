@@ -7,13 +7,15 @@ import NIOPosix
 import Replication
 import WANLink
 
-/// Gives certificates to nodes that come with a token, where the CA's key is.
+/// Issues certificates to joining nodes and renews those of members. Works only on the host that has the CA's key.
 struct CertificateEnrolment: Sendable {
     let files: TLSFiles
     let threads: NIOThreadPool
     let logger: Logger
 
-    /// - Parameter members: the ids of those in the cluster: nobody gets a certificate in their name by an open token.
+    /// Issues a certificate in exchange for a join token.
+    ///
+    /// - Parameter members: The current members' IDs. Only a token made for such an ID gets a certificate in its name.
     func answer(_ enrolment: PeerRequest.Enrolment, members: Set<String>) async -> PeerAnswer {
         do {
             let request = try CertificateRequest(pem: enrolment.request)
@@ -31,7 +33,7 @@ struct CertificateEnrolment: Sendable {
         }
     }
 
-    /// The caller has shown a valid certificate of this member.
+    /// Renews the certificate of `member`. The caller must have authenticated as that member.
     func renew(_ member: String, _ text: String, isWanted: Bool) async -> PeerAnswer {
         do {
             let request = try CertificateRequest(pem: text)
@@ -41,7 +43,7 @@ struct CertificateEnrolment: Sendable {
             let issued = try await threads.runIfActive { () -> PeerAnswer.Issued? in
                 FileManager.default.fileExists(atPath: files.caKey) ? try files.renew(request, isWanted: isWanted) : nil
             }
-            // No refusal, which would be logged: members ask all others, again and again where the CA is another tool's.
+            // A refusal would be logged, and with an external CA all members ask each other repeatedly.
             guard let issued else { return .tryLater(reason: "it does not have the CA's key") }
             logger.notice("renewed a member's certificate", metadata: ["id": "\(member)"])
             return .certificate(issued)

@@ -3,13 +3,13 @@ import Foundation
 import Platform
 import WANLink
 
-/// When somebody must be told that certificates end.
+/// Produces warnings about certificates that expire soon.
 package enum CertificateExpiry {
     static let warningDays = 30
 
-    /// One sentence with the remedy; nil while there is time.
+    /// The expiry warning for a member's certificate or CA, with the remedy; nil if none is due.
     ///
-    /// - Parameter failure: Why the agent could not renew its certificate by itself.
+    /// - Parameter failure: Why automatic renewal failed.
     package static func warning(_ material: TLSMaterial, now: Date, failure: AgentError? = nil) -> String? {
         if let warning = warning(material.intermediates, of: "tls.certificate", now: now) { return warning }
         let own = material.certificate.daysLeft(at: now)
@@ -17,7 +17,7 @@ package enum CertificateExpiry {
         if authority < warningDays, authority <= own {
             return "the cluster's CA \(ending(authority)): replace it with `wolfscale cert init --rotate`"
         }
-        // Before, the agent renews it by itself.
+        // Warn only in the last quarter of the certificate's lifetime. Automatic renewal starts before that.
         let certificate = material.certificate
         let life = certificate.notAfter.timeIntervalSince(certificate.notBefore)
         guard own < warningDays, certificate.notAfter.timeIntervalSince(now) < life / 4 else { return nil }
@@ -28,7 +28,8 @@ package enum CertificateExpiry {
             + "CA's key is, and put it in the place of the old one"
     }
 
-    /// For certificates that the agent cannot renew. A short-lived one is reported only in the last quarter of its life.
+    /// The expiry warning for certificates that the agent cannot renew. A short-lived one is reported only in the last
+    /// quarter of its lifetime.
     static func warning(_ chain: [Certificate], of setting: String, now: Date) -> String? {
         for certificate in chain.sorted(by: { $0.notAfter < $1.notAfter }) {
             let left = certificate.notAfter.timeIntervalSince(now)

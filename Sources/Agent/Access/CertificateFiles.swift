@@ -40,7 +40,7 @@ extension CommandFailure {
     package init(_ error: SecurityError) { self.init(error.description) }
 }
 
-/// The hosts that a certificate names, besides the node: for people and other tools; members go by the node's name.
+/// The host names in a node's certificate. They are for clients and other tools; members verify only the node ID.
 package enum CertificateHosts {
     /// The configured host, and all names of the present certificate: clients may use any of them.
     package static func own(_ configuration: Configuration, adding added: [String] = []) -> [String] {
@@ -61,7 +61,7 @@ package enum CertificateHosts {
     }
 }
 
-/// The CA on this machine.
+/// Reads the CA's key and certificates on this machine.
 package struct AuthorityFiles {
     let files: TLSFiles
 
@@ -81,7 +81,7 @@ package struct AuthorityFiles {
         } catch let error as CommandFailure { throw error } catch { throw CommandFailure("\(error)") }
     }
 
-    /// The text of `ca.pem`.
+    /// The trusted CA certificates: the content of `ca.pem`.
     package func trusted() throws(CommandFailure) -> String {
         do { return try String(contentsOfFile: files.ca, encoding: .utf8) } catch {
             throw CommandFailure("\(files.ca) cannot be read (\(error.localizedDescription))")

@@ -7,27 +7,26 @@ import Platform
 import Replication
 import WANLink
 
-/// Gets this node's next certificate, from the member that has the CA's key.
+/// Renews this node's certificate through the member that has the CA's key.
 struct CertificateRenewal: Sendable {
     let configuration: Configuration
     let members: MemberClient
     let threads: NIOThreadPool
 
-    /// Whether it is time: in the last third of the certificate's life, so that months are left for what may go wrong.
+    /// Whether the certificate is in the last third of its lifetime, which leaves months to retry a renewal.
     ///
-    /// Not while a CA is replaced by another: some members may not trust the new one yet.
+    /// Never during a CA rotation, because some members may not trust the new CA yet.
     static func isDue(_ material: TLSMaterial, now: Date) -> Bool {
         let certificate = material.certificate
         let life = certificate.notAfter.timeIntervalSince(certificate.notBefore)
         return material.authorities.count == 1 && certificate.notAfter.timeIntervalSince(now) < life / 3
     }
 
-    /// Puts the new files in place. They are used when the agent looks at them, a second later at the latest.
+    /// Obtains a new certificate and writes its files, which the agent reloads within a second.
     ///
-    /// - Parameters:
-    ///   - addresses: Of the other members.
-    ///   - isWanted: An administrator asked for it.
-    ///   - makesKey: The old key is no secret any more.
+    /// - Parameter addresses: The peer addresses of the other members.
+    /// - Parameter isWanted: Whether an administrator requested the renewal.
+    /// - Parameter makesKey: Whether to replace the private key too, because it is compromised.
     func run(asking addresses: [String], isWanted: Bool, makesKey: Bool) async throws(AgentError) -> TLSMaterial {
         let (files, id) = (configuration.tlsFiles, configuration.node.id)
         do {
@@ -67,7 +66,8 @@ struct CertificateRenewal: Sendable {
         throw AgentError("no member gives a certificate (\(reasons.joined(separator: "; ")))")
     }
 
-    /// A new key waits beside the old one until the certificate is there: whatever ends the agent meanwhile, it finds a pair that fits.
+    /// Writes the renewed files. A new key is staged beside the old one until the certificate is written, so that a
+    /// matching pair exists after a crash at any point.
     private func put(_ issued: PeerAnswer.Issued, _ key: String?, _ files: TLSFiles) throws {
         if let key { try DurableFile.write(key, to: files.nextPrivateKey, mode: 0o600, replacing: true) }
         if try String(contentsOfFile: files.ca, encoding: .utf8) != issued.ca {
@@ -85,11 +85,11 @@ extension TLSFiles {
         do { try DurableFile.move(nextPrivateKey, to: privateKey) } catch { throw AgentError("\(error)") }
     }
 
-    /// Signs a member's request, where the CA's key is.
+    /// Signs a member's certificate request. Needs the CA's key on this host.
     func renew(_ request: CertificateRequest, isWanted: Bool) throws -> PeerAnswer.Issued {
         let authority = try AuthorityFiles(self).load()
         let trusted = try AuthorityFiles(self).trusted()
-        // While a CA is replaced, two hosts may have a key. The new one counts.
+        // During a CA rotation, two hosts may have a CA key. Only the new CA may sign.
         let authorities = try CertificateDetails.all(inPEM: trusted)
         guard authorities.first == authority.details else {
             throw AgentError("its CA is being replaced by another host's")

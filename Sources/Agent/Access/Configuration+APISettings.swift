@@ -3,24 +3,24 @@ import Config
 import MariaDBClient
 import WANLink
 
-/// The configuration, as the HTTP API and its callers take it.
+/// Settings for the HTTP API's server and clients, derived from the configuration.
 extension Configuration {
-    /// What callers on this machine may do without a token; nil: nothing.
+    /// The role of loopback callers without a token; nil if they have no access.
     package var loopbackRole: APIRole? { api.loopbackExempt ? APIRole(rawValue: api.loopbackRole.rawValue) : nil }
 
-    /// What the node itself takes as the secret that opens everything: not a token of `wolfscale token create`, which may stand in
-    /// `api.token_file` for the commands, and keeps its role.
+    /// The static admin secret in `api.token_file`. Nil if the file holds a token from `wolfscale token create`, which
+    /// keeps its own role.
     package func apiSecret() throws(ConfigurationError) -> String? {
         try apiToken().flatMap { IssuedToken($0) == nil ? $0 : nil }
     }
 
-    /// Whom this node believes when it calls another member's API.
+    /// The CAs that this node trusts when it calls another member's API.
     package var apiTrust: APITrust.Roots {
         if let ca = api.tlsCA { return .file(ca) }
         return api.tlsCertificate == nil && usesTLS ? .cluster(tlsFiles.ca) : .system
     }
 
-    /// Whom this machine's commands believe when they call the agent beside them.
+    /// The CAs that CLI commands trust when they call the local agent.
     package var localAPITrust: APITrust.Roots {
         guard localAPI?.isLoopback == true, case .some(let own) = api.tlsCertificate else { return apiTrust }
         return .here(api.tlsCA ?? own)
@@ -34,7 +34,7 @@ extension Configuration {
             queryTimeout: .milliseconds(Int64(api.queryTimeoutMs)), idempotencyHours: api.idempotencyHours)
     }
 
-    /// A write waits no longer for a row that another transaction holds than its client waits for the answer.
+    /// The SQL login for HTTP writes. Row lock waits are limited to the API's write timeout.
     package func writing(_ login: SQLConfiguration) -> SQLConfiguration {
         var login = login
         let seconds = max(1, api.writeTimeoutMs / 1_000)
@@ -45,8 +45,8 @@ extension Configuration {
         return login
     }
 
-    /// A query reads one state of the rows, and nothing that a client does makes the agent hold more than one row of it. The bound
-    /// on reading is for a server that answers nothing any more; the query's own time limit comes first.
+    /// The SQL login for HTTP queries: each reads one snapshot, and the agent buffers at most one row. The read timeout
+    /// only catches a hung server; the query's own timeout is shorter.
     package func querying(_ login: SQLConfiguration) -> SQLConfiguration {
         var login = login
         login.packetBytesMax = QueryService.rowBytesMax

@@ -6,12 +6,12 @@ import Platform
 import Replication
 import WANLink
 
-/// Gets this node its first certificate: makes a key, asks the node that gave the token, and keeps what it answers. The key
-/// never leaves this machine.
+/// Obtains this node's first certificate from the member that issued its join token. The private key is generated
+/// locally and never leaves this machine.
 struct Enrolment {
     let configuration: Configuration
     let logger: Logger
-    /// A token that was made a moment ago is not known to its agent yet.
+    /// How long to retry. An agent needs a moment to notice a newly created join token.
     var patience: Duration = .seconds(10)
 
     private var files: TLSFiles { configuration.tlsFiles }
@@ -32,7 +32,7 @@ struct Enrolment {
         do {
             if let problem = try TLSMaterial(texts).problem(node: id, now: Date()) { throw problem }
         } catch { throw AgentError("\(address) gave a certificate that this node cannot use: \(error)") }
-        // The certificate last: it is what tells that all of it is there.
+        // The certificate is written last, because its presence marks the enrolment as complete.
         for (text, path) in [(issued.ca, files.ca), (issued.certificate, files.certificate)] {
             _ = try CertificateFolder(URL(fileURLWithPath: path).deletingLastPathComponent().path)
             try DurableFile.write(text, to: path, mode: 0o644, replacing: true)
@@ -40,7 +40,7 @@ struct Enrolment {
         logger.notice("this node has its certificate", metadata: ["file": "\(files.certificate)"])
     }
 
-    /// The key of an attempt that was interrupted, else a new one.
+    /// Returns the private key from an interrupted enrolment, or generates one.
     private func ownKey() throws -> String {
         if let data = FileManager.default.contents(atPath: files.privateKey) {
             return String(decoding: data, as: UTF8.self)

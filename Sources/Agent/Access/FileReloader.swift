@@ -13,7 +13,7 @@ final class FileReloader {
         let warning: @NodeLoop () -> String?
         let reload: @NodeLoop () async throws -> Void
         var loaded: [FileStatus?]
-        /// The files at the last failed attempt.
+        /// The status of the files at the last failed reload.
         var failed: [FileStatus?]?
         var failure: String?
         var nextWarningAt = ContinuousClock.now
@@ -85,12 +85,12 @@ final class FileReloader {
     }
 }
 
-/// SIGHUP as a request to reload.
+/// Catches SIGHUP, which requests a reload of certificates and keys.
 enum Hangup {
     private static let isPending = Atomic(false)
     private static let source = Mutex<(any DispatchSourceSignal)?>(nil)
 
-    /// From now on, the signal does not end the process.
+    /// Installs the handler, so that SIGHUP no longer terminates the process.
     static func trap() {
         signal(SIGHUP, SIG_IGN)
         source.withLock { source in
@@ -100,6 +100,6 @@ enum Hangup {
         }
     }
 
-    /// Whether the signal has arrived since the last call.
+    /// Whether SIGHUP has arrived since the last call.
     static func take() -> Bool { isPending.exchange(false, ordering: .relaxed) }
 }

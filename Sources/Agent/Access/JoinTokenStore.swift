@@ -3,15 +3,15 @@ import Platform
 import Synchronization
 import WANLink
 
-/// The join tokens that this machine gave out: one file each, with the digest of the secret, never the secret. The command
-/// `wolfscale cert token` adds them, the agent takes them in.
+/// The join tokens issued on this machine, one file each. Only the digest of a secret is stored. `wolfscale cert token`
+/// adds tokens, and the agent redeems them.
 package struct JoinTokenStore: Sendable {
     struct Entry: Codable, Equatable {
         var digest: String
         var expires: Date
-        /// The only node that may use it; nil for any new one.
+        /// The only node that may use the token; nil for any new node.
         var node: String?
-        /// The digest of the key that it was used with, and for whom.
+        /// The digest of the key for which the token was redeemed.
         var usedFor: String?
         var usedBy: String?
 
@@ -22,9 +22,9 @@ package struct JoinTokenStore: Sendable {
         }
     }
 
-    /// As many as anybody needs at a time.
+    /// The maximum number of stored join tokens.
     static let entriesMax = 256
-    /// How long a token that is used or expired is remembered, so that its bearer is told so.
+    /// How long a token is kept after it expires, so that its bearer gets a precise error.
     static let rememberedSeconds: TimeInterval = 3_600
 
     let folder: String
@@ -41,18 +41,18 @@ package struct JoinTokenStore: Sendable {
         try save(Entry(digest: token.digest, expires: expires, node: node), replacing: false)
     }
 
-    /// Whether there is a token that somebody may come with, even if only to be told that it is used or expired.
+    /// Whether any join token is stored, including used and recently expired ones.
     func isAwaiting(now: Date = Date()) -> Bool {
         prune(now: now)
         return !names().isEmpty
     }
 
-    /// Uses a token up.
+    /// Redeems a join token, and durably marks it as used.
     ///
-    /// - Parameters:
-    ///   - key: the digest of the applicant's key: with the same one it may ask again, should an answer have been lost.
-    ///   - isMember: whether a node of that name is in the cluster.
-    /// - Returns: why it is refused; nil when it may have its certificate. What says so is on the disk by then.
+    /// - Parameter key: The digest of the applicant's key. A retry with the same key succeeds, in case the answer was
+    ///   lost.
+    /// - Parameter isMember: Whether a node of that name is already in the cluster.
+    /// - Returns: The reason for a refusal; nil if the certificate may be issued.
     func redeem(secret: [UInt8], node: String, key: String, isMember: Bool, now: Date = Date()) throws -> String? {
         try Self.oneAtATime.withLock { _ in
             let digest = JoinToken.digest(of: secret)
@@ -89,7 +89,7 @@ package struct JoinTokenStore: Sendable {
 
     private func path(_ digest: String) -> String { "\(folder)/\(digest.prefix(32)).json" }
 
-    /// nil for a token that is not known.
+    /// Reads a join token's entry; nil for an unknown token.
     private func load(_ digest: String) throws -> Entry? {
         guard let data = FileManager.default.contents(atPath: path(digest)) else { return nil }
         let entry = try JSONDecoder().decode(Entry.self, from: data)
@@ -113,7 +113,7 @@ package struct JoinTokenStore: Sendable {
                     try FileManager.default.removeItem(atPath: path)
                 }
             } catch {
-                // What cannot be read lets nobody in, and is not ours to remove.
+                // An unreadable token file admits nobody, so it is left alone.
             }
         }
     }

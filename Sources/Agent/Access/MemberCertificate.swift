@@ -79,7 +79,7 @@ final class MemberCertificate {
         }
     }
 
-    /// An administrator wants a new certificate. Returns when it is in use.
+    /// Renews the certificate at an administrator's request. Returns when the new one is in use.
     func renew(makesKey: Bool) async throws(AgentError) -> CertificateDetails {
         let fresh = try await renewal.run(asking: others(), isWanted: true, makesKey: makesKey)
         try use(fresh)
@@ -103,7 +103,7 @@ final class MemberCertificate {
         material = fresh
     }
 
-    /// A request was refused; anybody may ask while tokens are out, so it is not said each time.
+    /// Logs a refused peer request. The log is rate-limited, because anybody may connect while join tokens exist.
     func refused(_ hello: PeerHello, _ reason: String) {
         let who = hello.certificate?.name ?? "a caller without a certificate"
         refusals.warn(logger, "refused a request of \(who) at \(hello.remoteAddress): \(reason)")

@@ -14,14 +14,14 @@ import WANLink
 @NodeLoop
 final class NodeCredentials: NodeComponent {
     let environment: NodeEnvironment
-    /// Nil without certificates.
+    /// This node's certificate for peer links; nil if members talk without TLS.
     let certificates: MemberCertificate?
     nonisolated let tls: ServiceTLS
     private let network: PeerNetwork
     private let removed: RemovedMembers
     private let reloader: FileReloader
     let apiTokens: APITokenSync
-    /// For requests that members pass on to each other's API.
+    /// Authenticates API requests that members forward to each other.
     nonisolated let passes: MemberPasses
 
     init(_ environment: NodeEnvironment, network: PeerNetwork, removed: RemovedMembers, tls: ServiceTLS) throws {
@@ -44,7 +44,8 @@ final class NodeCredentials: NodeComponent {
         certificates?.start(reloader) { [cluster] in cluster.others.map(\.address) }
         tls.register(with: reloader)
         if cluster.log.cipher != nil || configuration.backup.encryptionKeyFile != nil {
-            // Not on a change: data would be lost with a key that an editor saves only for a moment.
+            // Keys are reloaded only on SIGHUP: data would be lost if it were encrypted with a key that an editor saved
+            // only briefly.
             reloader.watch("encryption keys", files: [], reload: { [self] in try await reloadKeys(backups) })
         }
         reloader.start()
@@ -83,7 +84,7 @@ final class NodeCredentials: NodeComponent {
         return RenewedCertificate(notAfter: fresh.notAfter.formatted(.iso8601))
     }
 
-    /// Closes the lines of whoever has a member's stolen key.
+    /// Records that members replaced their stolen keys, and closes links that use the older certificates.
     func learn(renewedKeys: [String: Date]) {
         guard removed.learn(renewed: renewedKeys) else { return }
         logger.notice(

@@ -14,13 +14,13 @@ package struct ServiceTLS: Sendable {
     enum Listener: String, CaseIterable { case api, proxy, relay }
 
     private(set) var certificates: [Listener: ServerCertificate] = [:]
-    /// For calls to the members' APIs.
+    /// The CAs that are trusted in calls to the members' APIs.
     let apiTrust: APITrust
     private(set) var databases: DatabaseTLS?
     private(set) var tunnelledDatabases: DatabaseTLS?
     private let configuration: Configuration
 
-    /// Reads the files; blocks.
+    /// Loads the certificate and key files; blocks.
     package init(_ configuration: Configuration) throws {
         self.configuration = configuration
         let (proxy, relay, isNode) = (configuration.proxy, configuration.relay, configuration.use == .node)

@@ -3,9 +3,9 @@ import Foundation
 import Platform
 import WANLink
 
-/// Reads the files for TLS and says which of them is wrong, and how to fix it.
+/// Loads a member's TLS files. Errors name the faulty file and the remedy.
 package enum TLSLoader {
-    /// What can be used by the node `node` at `now`.
+    /// Loads the TLS files, and checks that the certificate is valid for `node` at `now`.
     package static func load(_ files: TLSFiles, node: String, now: Date = Date()) throws(AgentError) -> TLSMaterial {
         let material = try read(files)
         if let problem = material.problem(node: node, now: now) {
@@ -14,7 +14,7 @@ package enum TLSLoader {
         return material
     }
 
-    /// Without looking at name and validity.
+    /// Loads the TLS files without checking the certificate's name or validity period.
     static func read(_ files: TLSFiles) throws(AgentError) -> TLSMaterial {
         let texts = TLSMaterial.PEMContents(
             ca: try text(files.ca, "tls.ca"), certificate: try text(files.certificate, "tls.certificate"),
@@ -32,7 +32,7 @@ package enum TLSLoader {
         }
     }
 
-    /// An agent that ended while it replaced its key has left the new one beside the old one.
+    /// Completes a key replacement that a crash interrupted, which left the new key staged beside the old one.
     private static func finishRenewal(_ files: TLSFiles, _ texts: TLSMaterial.PEMContents) throws(AgentError)
         -> TLSMaterial?
     {
@@ -40,7 +40,7 @@ package enum TLSLoader {
         var renewed = texts
         renewed.privateKey = try text(files.nextPrivateKey, "tls.private_key")
         let material: TLSMaterial
-        // If they do not fit, the certificate is still the old one.
+        // If the staged key does not match, the certificate is still the old one.
         do throws(SecurityError) { material = try TLSMaterial(renewed) } catch { return nil }
         try files.takeNextPrivateKey()
         return material

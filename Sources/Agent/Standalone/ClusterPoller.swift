@@ -12,7 +12,7 @@ import Proxy
 import ServiceLifecycle
 import Synchronization
 
-/// Asks the members of a cluster, each a few times a second, where clients should go, and keeps a proxy told.
+/// Polls each member's API several times a second for routing information, and updates a standalone proxy.
 final class ClusterPoller: Service {
     private struct State {
         var table: RouteTable
@@ -40,12 +40,10 @@ final class ClusterPoller: Service {
     private let onChange: @Sendable (ProxyView) -> Void
     private let onLease: @Sendable (Duration) -> Void
 
-    /// - Parameters:
-    ///   - members: `host:port` of some members' HTTP APIs; the others are learned from them.
-    ///   - token: of those APIs.
-    ///   - trust: whom to believe at those that speak TLS.
-    ///   - onChange: called with each new view.
-    ///   - onLease: called with the time for which the leader is known to be the only one.
+    /// - Parameter members: `host:port` of some members' HTTP APIs. The others are discovered from them.
+    /// - Parameter token: The bearer token for those APIs.
+    /// - Parameter onChange: Called whenever the routing changes.
+    /// - Parameter onLease: Called with the remaining time of the leader's lease.
     init(
         members: [String], token: String?, trust: APITrust, rules: RouteTable.Rules, logger: Logger,
         completedDrain: @escaping @Sendable () async -> UInt32?,
@@ -63,7 +61,7 @@ final class ClusterPoller: Service {
         learn(members)
     }
 
-    /// The members that it knows, and whether they answer.
+    /// The known members, and whether their APIs respond.
     var members: [ProxyStatus.MemberAnswer] {
         state.withLock { state in
             state.known.sorted().map { member in
@@ -135,7 +133,7 @@ final class ClusterPoller: Service {
         tell()
     }
 
-    /// When all have answered, a weight for nobody is a misspelt name.
+    /// Once all members have responded, warns about names in `proxy.read_weights` that match none of them.
     private func checkNames() {
         let unknown = state.withLock { state -> [String] in
             guard !state.hasCheckedNames, state.table.members == state.known.count else { return [] }
@@ -147,7 +145,7 @@ final class ClusterPoller: Service {
         }
     }
 
-    /// Once for each reason, until it answers again.
+    /// Logs a failed poll, unless the member's previous poll failed for the same reason.
     private func complain(_ reason: String, _ member: String) {
         let isNews = state.withLock { state in
             defer { state.complaints[member] = reason }
@@ -169,7 +167,8 @@ final class ClusterPoller: Service {
         for member in new { finding.yield(member) }
     }
 
-    /// The view and the order in which it is told belong together, so both are under the lock.
+    /// Passes the current routing and lease to the proxy. `onChange` runs under the lock, so that updates stay in
+    /// order.
     private func tell() {
         let lease = state.withLock { state in
             let now = SystemClock().now

@@ -3,57 +3,57 @@ import ClusterCore
 import Proxy
 import WANLink
 
-/// Decides where a proxy without a database of its own sends reads and writes, from what the members say of themselves. Without
-/// I/O; time comes with each call.
+/// Decides where a standalone proxy sends reads and writes, from the members' own reports. It does no I/O and reads no
+/// clock.
 struct RouteTable {
-    /// What a member has said.
+    /// One member's response to `GET /cluster/route`.
     struct Answer: Equatable {
         var route: NodeRoute
-        /// When the request was sent: what was said holds from then.
+        /// When the request was sent. The response's age and its lease count from then.
         var askedAt: Instant
         var roundTrip: Duration
     }
 
-    /// An answer older than this counts no more.
+    /// A member's response is ignored once it is older than this.
     static let answerLifetime = Duration.seconds(3)
     static let membersMax = 64
 
-    /// How replicas are chosen.
+    /// The settings that decide which replicas serve reads.
     struct Rules {
-        /// nil for no bound.
+        /// The maximum lag of a replica that serves reads; nil for no limit.
         var stalenessMax: Duration?
-        /// Replicas so much further away than the nearest are as good as it.
+        /// Replicas serve reads if their round-trip time is within this margin of the nearest one's.
         var nearestWindow = Duration.milliseconds(15)
-        /// By nodes' names; 1 for the others, 0: never read.
+        /// Read weights by node ID. The default is 1, and 0 excludes a replica.
         var weights: [String: Int] = [:]
     }
 
     let rules: Rules
     private(set) var clusterID: String?
-    /// By the address of their APIs.
+    /// The latest response of each member, by API address.
     private var answers: [String: Answer] = [:]
     private var leader: (number: NodeNumber, term: Term, address: String)?
     private var epoch: UInt64 = 0
     private var followsSilence = false
     private var distances: [String: Distance] = [:]
-    /// Where sessions read now.
+    /// The replicas that currently serve reads.
     private var reading: Set<NodeNumber> = []
     private var leaderlessSince: Instant?
 
     init(_ rules: Rules) { self.rules = rules }
 
-    /// How many APIs have answered.
+    /// How many members have responded.
     var members: Int { answers.count }
 
     func hasAnswered(_ api: String) -> Bool { answers[api] != nil }
 
-    /// Those with a weight of whom no answer has come.
+    /// The node IDs that have a read weight, but match no member that has responded.
     var unknownNames: [String] {
         let known = answers.values.compactMap(\.route.node)
         return rules.weights.keys.filter { !known.contains($0) }.sorted()
     }
 
-    /// - Returns: why it is not taken; nil when it is.
+    /// Stores a member's response. Returns the reason if it is rejected, and otherwise nil.
     mutating func heard(_ answer: Answer, from api: String) -> String? {
         if let clusterID, clusterID != answer.route.clusterID {
             return "it belongs to another cluster (\(answer.route.clusterID)) than the members before (\(clusterID))"
@@ -64,7 +64,8 @@ struct RouteTable {
         return nil
     }
 
-    /// A member that does not answer keeps what it said for a while: its database may well be there.
+    /// Computes the routing. An unreachable member's last response counts for a while, because its database may still
+    /// be up.
     mutating func view(now: Instant) -> ProxyView {
         let fresh = answers.values.filter { now.duration(since: $0.askedAt) < Self.answerLifetime }
         var view = ProxyView(reason: reason(fresh))
@@ -89,7 +90,7 @@ struct RouteTable {
         return view
     }
 
-    /// For how long from `now` the primary is known to be the only one.
+    /// The remaining time of the leader's lease, during which no other primary can exist.
     func lease(now: Instant) -> Duration {
         guard let leader, let answer = answers.values.first(where: { $0.route.number == leader.number }),
             answer.route.database == "primary", answer.route.term == leader.term
@@ -97,7 +98,7 @@ struct RouteTable {
         return max(.zero, .milliseconds(Int64(answer.route.leaseMS)) - now.duration(since: answer.askedAt))
     }
 
-    /// The primary of the newest term that anybody has heard of: one of an older term is on its way out.
+    /// The primary of the highest term that any member reports. A primary of an older term is about to be demoted.
     private func primary(_ fresh: [Answer]) -> (Answer, String)? {
         guard let term = fresh.map(\.route.term).max(),
             let found = fresh.first(where: { $0.route.term == term && $0.route.database == "primary" }),
@@ -113,8 +114,8 @@ struct RouteTable {
         return newest.route.reason.isEmpty ? "the leader is changing" : newest.route.reason
     }
 
-    /// The nearest of those that are fresh enough, and all that are hardly further away. One that is read stays until it is clearly too
-    /// far, so that sessions do not wander.
+    /// Chooses the nearest replica that is fresh enough, and all within the latency window. A replica in use gets a
+    /// wider window, so that sessions do not flap.
     private mutating func chooseReplicas(now: Instant) -> [ProxyView.Replica] {
         var fit: [(number: NodeNumber, replica: ProxyView.Replica, distance: Duration)] = []
         for (api, answer) in answers where now.duration(since: answer.askedAt) < Self.answerLifetime {
@@ -134,7 +135,8 @@ struct RouteTable {
         return fit.sorted { $0.number.rawValue < $1.number.rawValue }.map(\.replica)
     }
 
-    /// What was said has aged since, and without a leader nobody knows how much is missing.
+    /// Whether a replica's lag is within the limit. The response's age, or the time without a leader, counts as
+    /// additional lag.
     private func isFresh(_ answer: Answer, now: Instant) -> Bool {
         guard let stalenessMax = rules.stalenessMax else { return true }
         guard let lag = answer.route.lagSeconds else { return false }
@@ -143,10 +145,10 @@ struct RouteTable {
     }
 }
 
-/// How far away a member is: the shortest of its latest round trips, since what comes on top of it is work and queues, and a
-/// connection that had to be made first.
+/// Estimates the network latency to a member as the minimum of its recent round trips, which filters out queueing and
+/// connection setup.
 private struct Distance {
-    /// About half a minute of questions.
+    /// How many round-trip samples are kept: about half a minute of polls.
     private static let kept = 128
     private var roundTrips: [Duration] = []
     private var next = 0

@@ -9,7 +9,7 @@ import Proxy
 import ServiceLifecycle
 import UnixSignals
 
-/// Runs a proxy without a database of its own until it is told to stop.
+/// Runs `wolfscale proxy`, a proxy without a local database, until SIGTERM or SIGINT.
 package func runStandaloneProxy(configuration: Configuration) async throws {
     Hangup.trap()
     AllocatorTuning.apply()
@@ -20,7 +20,7 @@ package func runStandaloneProxy(configuration: Configuration) async throws {
     let reloader = await FileReloader(logger: logger)
     await tls.register(with: reloader)
     await reloader.start()
-    // Members have the numbers from 1; a number shows in connection ids only.
+    // The proxy's number appears only in connection IDs. A high one avoids those of members, which start at 1.
     var settings = try ProxySettings.make(configuration, tls: tls, number: UInt16.random(in: 512...1_023))
     settings.resolvesLoopback = false
     let accounts = StandaloneAccounts(
@@ -32,7 +32,7 @@ package func runStandaloneProxy(configuration: Configuration) async throws {
     let proxy = MySQLProxy(
         settings, accounts: accounts, group: MultiThreadedEventLoopGroup.singleton, logger: logger
     ) { _ in readiness.reached(.proxy) }
-    // Until a leader has said that it is the only one, nobody is believed to be.
+    // No leader is trusted until one has reported a lease.
     proxy.trustLeader(for: .zero)
     let bound = configuration.proxy.maxStalenessSeconds
     let usesTLS = configuration.api.tls || configuration.api.tlsCA != nil

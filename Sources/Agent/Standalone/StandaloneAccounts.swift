@@ -46,7 +46,8 @@ final class StandaloneAccounts: ProxyAccountSource {
         do { return try await accounts.accounts(named: user) } catch let error as SQLError
             where error.errno == Self.tableAccessDenied
         {
-            // The account of a node's file may not read the others, but the proxy knows its password.
+            // The application account in a node's configuration may not read `mysql.global_priv`, but the proxy knows
+            // its password.
             if user == self.user { return try await accounts.ownAccount(password: password) }
             throw AgentError(
                 "only \(self.user) can log in through this proxy. For other accounts, set database.user to one that has SELECT on "

@@ -6,7 +6,7 @@ import Probes
 import Proxy
 import WANLink
 
-/// What a standalone proxy tells of itself.
+/// The health, status and metrics of a standalone proxy.
 struct StandaloneInformation: ProxyInformation {
     let proxy: MySQLProxy
     let poller: ClusterPoller
@@ -42,7 +42,7 @@ struct StandaloneInformation: ProxyInformation {
 
 extension Configuration {
     func standaloneAPISettings(_ bind: PeerAddress, tls: ServiceTLS) throws -> HTTPAPIConfiguration {
-        // Whoever knows the token by which it asks the members may ask it, too.
+        // The proxy's own API accepts the token with which it polls the members.
         var settings = HTTPAPIConfiguration(
             host: bind.host == "*" ? "0.0.0.0" : bind.host, port: bind.port,
             token: try apiToken().map { APIToken($0) })

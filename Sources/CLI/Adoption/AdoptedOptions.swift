@@ -9,18 +9,18 @@ struct AdoptedOptions {
     private let oldDirectory: String
     private let knownOptions: Set<String>
     private let installedPlugins: [String]
-    /// The options that no variable shows, in their original order.
+    /// The server options that have no system variable, in their original order.
     private var verbatim: [OptionLine]
-    /// The variables that get the value that they have in the running server.
+    /// The system variables that are pinned to their values in the running server.
     var pinned: Set<String> = []
-    /// The options that no variable shows, and that a managed server must not have.
+    /// The server options that have no system variable, and that a managed server must not have.
     private(set) var dropped: [OptionLine] = []
 
     private static let optionNames = [
         "time_zone": "default_time_zone", "tx_isolation": "transaction_isolation",
         "tx_read_only": "transaction_read_only",
     ]
-    /// Pinned even at their defaults, which differ between releases or in a managed server.
+    /// Variables that are pinned even at their defaults, because those differ between releases or in a managed server.
     private static let alwaysPinned: Set = [
         "character_set_server", "collation_server", "event_scheduler", "lower_case_table_names", "sql_mode",
     ]
@@ -54,19 +54,20 @@ struct AdoptedOptions {
     func lines(for paths: ServerPaths) -> [String] {
         let variables = pinned.map { name -> String in
             var option = OptionLine(name: Self.optionName(of: name), value: value(of: name, for: paths))
-            // The agent's proxy must stay among them.
+            // The server must still accept PROXY headers from the agent's proxy.
             if name == "proxy_protocol_networks", let networks = option.value, networks != "*" {
                 option.value = ([networks] + ServerOptions.ownAddresses(old.variables["bind_address"] ?? ""))
                     .filter { !$0.isEmpty }.joined(separator: ",")
             }
-            // A host that joins starts once without the data that loads the plugin.
+            // Plugin options must be `loose`: a joining host starts once without the `mysql.plugin` rows that load the
+            // plugin.
             option.isLoose = installedPlugins.contains(where: name.hasPrefix)
             return option.description
         }
         return verbatim.map(\.description) + Set(variables).sorted()
     }
 
-    /// The running server's value, with paths as they are after the move.
+    /// A variable's value in the running server, with paths rewritten for the new data directory.
     func value(of name: String, for paths: ServerPaths) -> String {
         let value = old.variables[name] ?? ""
         if inputFile(of: name) != nil {
@@ -77,7 +78,7 @@ struct AdoptedOptions {
 
     // MARK: Keys and certificates in the data directory
 
-    /// Copies them out of it, because a rebuild replaces the whole directory.
+    /// Copies key and certificate files out of the data directory, because a rebuild replaces all of it.
     func copyFiles(to paths: ServerPaths) throws {
         for name in pinned {
             guard let file = inputFile(of: name) else { continue }
@@ -112,9 +113,9 @@ enum VariableOwner {
     /// The agent has its own default, and keeps a value that was set explicitly.
     case agentDefault
     case replication
-    /// The agent does not allow it, and clients may notice.
+    /// The agent overrides the variable, and clients may notice.
     case agent
-    /// A path, an address, or changing state. Addresses are compared separately.
+    /// The variable is a path, an address or runtime state. Addresses are compared separately.
     case layout
 
     init(_ name: String) {
@@ -152,7 +153,7 @@ enum VariableOwner {
     private static let defaultNames: Set = [
         "binlog_expire_logs_seconds", "expire_logs_days", "max_binlog_size", "max_connections", "max_relay_log_size",
         "proxy_protocol_networks", "back_log", "host_cache_size", "thread_cache_size", "open_files_limit",
-        // The binary log changes these. A pinned version would hide every later upgrade.
+        // Enabling the binlog changes these two variables. A pinned `version` would hide every later upgrade.
         "ignore_db_dirs", "version",
     ]
 }

@@ -11,11 +11,11 @@ import ReplicatedLog
 import Replication
 import WANLink
 
-/// Makes the data of an existing server the beginning of a new cluster. The files are moved, not copied.
+/// Bootstraps a new cluster from the data of an existing MariaDB server. The files are moved, not copied.
 struct Adoption {
     let server: ExistingServer
     private var configuration: Configuration
-    /// The OS user that will run the agent; nil: this one.
+    /// The OS user that will run the agent; nil for the current user.
     private let owner: String?
     private let agent: AgentService?
 
@@ -61,7 +61,8 @@ struct Adoption {
         throw CommandFailure("this is in the way:\n" + obstacles.map { "- \($0)" }.joined(separator: "\n"))
     }
 
-    /// Without the service, the administrator can still edit the file before the agent starts.
+    /// Reports the agent's ports that are in use. Skipped without the systemd service, since the administrator can then
+    /// edit the file before the agent starts.
     private func takenPorts() -> [String] {
         guard agent != nil else { return [] }
         return [
@@ -77,7 +78,7 @@ struct Adoption {
         }
     }
 
-    /// For people, before anything is done.
+    /// The steps of the adoption, which are shown before anything changes.
     func describe() throws -> [String] {
         var lines = [
             "Stop MariaDB \(server.version), which uses \(server.dataDirectory), and switch off its start at boot.",
@@ -105,7 +106,7 @@ struct Adoption {
         var directory: DataDirectory? = try DataDirectory.open(paths.dataDirectory)
         try comparison.options.copyFiles(to: paths)
         try server.writeOutMemory()
-        // A lost terminal must not end the command while no server runs.
+        // A terminal hangup must not kill the command while the database is down.
         for number in [SIGHUP, SIGINT, SIGPIPE] { signal(number, SIG_IGN) }
         let (held, service) = try server.stop()
         var startedAgent: AgentService?
@@ -115,7 +116,7 @@ struct Adoption {
             let real = try TrialServer(configuration: configuration, owner: owner).onAdoptedData()
             for line in comparison.surprises(in: real) { print("warning: on the real data, \(line)") }
             for path in [paths.dataDirectory, paths.data] { try DurableFile.syncFileSystem(of: path) }
-            // The agent needs the lock.
+            // Release the data directory's lock, which the agent needs.
             _ = directory.take()
             startedAgent = agent
             try agent?.start(configuration)
@@ -132,7 +133,7 @@ struct Adoption {
 
     private func moveData(holding held: GTIDState) throws {
         var held = held
-        // Members that join are told from the data by a transaction, so there must be one.
+        // Joining members recognise existing data by a non-empty GTID state, so there must be a transaction.
         if held.isEmpty { held.advance(to: GTID(domain: 0, server: 1, sequence: 1)) }
         try CopyReceiver.mark(server.dataDirectory, as: .position(held.position))
         try moveBinlogs(to: paths.dataDirectory + "/binlogs-before")
@@ -150,7 +151,7 @@ struct Adoption {
         try giveToOwner()
     }
 
-    /// The agent's server begins a binary log of its own. The old files stay, for whoever restores old backups.
+    /// Moves the old binlogs aside, since the managed server starts its own. They are kept for restores of old backups.
     private func moveBinlogs(to aside: String) throws {
         let files = FileManager.default
         let index = try files.contentsOfDirectory(atPath: server.dataDirectory).filter { $0.hasSuffix(".index") }
@@ -166,13 +167,13 @@ struct Adoption {
     private func giveToOwner() throws {
         guard let owner, geteuid() == 0 else { return }
         try ServerProgram.run("/bin/chown", ["-RL", "\(owner):", paths.dataDirectory])
-        // For the copies beside them.
+        // A rebuild stages its copy beside the data files, so the agent must own their parent directory.
         if isLink(paths.data) { try ServerProgram.run("/bin/chown", ["\(owner):", server.dataDirectory]) }
     }
 
-    /// Puts everything back, so that the old server can go on.
+    /// Rolls back a failed adoption and restarts the old server.
     ///
-    /// - Returns: the outcome, for the administrator.
+    /// - Returns: The outcome, as a message for the administrator.
     private func undo(_ service: SystemService?, _ agent: AgentService?, _ before: FileStatus) -> String {
         let files = FileManager.default
         let oldOwner = "\(before.user):\(before.group)"

@@ -59,12 +59,12 @@ struct AdoptionComparison {
         }
     }
 
-    /// What the agent sets for replication and for its own connections.
+    /// The server settings that the agent changes for replication and for its own connections.
     var agentChanges: [String] {
         describe(differing(in: trial), of: .replication, .agentDefault) + options.dropped.map { "\($0) is dropped" }
     }
 
-    /// What applications can notice.
+    /// The differences after the adoption that applications can notice.
     func clientChanges() throws -> [String] {
         let old = server.profile
         var changed = differing(in: trial)
@@ -81,7 +81,7 @@ struct AdoptionComparison {
         return try lines + server.loginChanges()
     }
 
-    /// What differs on the real data, although the trial on an empty database did not show it.
+    /// The variables that differ on the real data, although they matched in the trial on an empty database.
     func surprises(in real: ServerProfile) -> [String] {
         let announced = differing(in: trial)
         return describe(differing(in: real).filter { announced[$0.key] == nil }, of: .administrator)

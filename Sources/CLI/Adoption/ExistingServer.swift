@@ -63,9 +63,9 @@ struct ExistingServer {
         return content.split(separator: 0).map { String(decoding: $0, as: UTF8.self) }
     }
 
-    // MARK: What it is
+    // MARK: Inspecting the server
 
-    /// Why its data cannot be taken over as they are.
+    /// The reasons why this server cannot be adopted in its current state.
     func obstacles() throws -> [String] {
         var obstacles: [String] = []
         if !version.truncatesUnacknowledgedTail {
@@ -105,14 +105,14 @@ struct ExistingServer {
 
     var socket: String { profile.variables["socket"] ?? "" }
 
-    /// Where clients reach it by TCP. A server without networking gets loopback, which the proxy needs.
+    /// The server's TCP addresses. A server without networking gets loopback, which the proxy needs.
     var address: (hosts: [String], port: Int) {
         guard let port = profile.variables["port"].flatMap(Int.init), port != 0 else { return (["127.0.0.1"], 3306) }
         let hosts = (profile.variables["bind_address"] ?? "").split { $0 == "," || $0 == " " }.map(String.init)
         return (hosts.isEmpty ? ["*"] : hosts, port)
     }
 
-    /// Those of applications.
+    /// The names of the server's schemas, without the system schemas.
     func schemas() throws -> [String] {
         try session.query(
             """
@@ -124,7 +124,7 @@ struct ExistingServer {
 
     func tablesOutsideInnoDB() throws -> [ForeignTable] { try DatabaseProbe.nonTransactionalTables(session) }
 
-    /// The options of its option files and its command line.
+    /// The options from the server's option files and command line.
     func startOptions() -> [OptionLine] {
         let selectors = arguments.filter { $0.hasPrefix("--defaults-") || $0 == "--no-defaults" }
         let printed = try? ServerProgram.run("/usr/bin/env", context + ["my_print_defaults"] + selectors + ["--mysqld"])
@@ -139,7 +139,7 @@ struct ExistingServer {
         return ["-C", directory.flatMap { access($0, X_OK) == 0 ? $0 : nil } ?? "/"] + variables
     }
 
-    /// The plugin libraries that options have loaded.
+    /// The plugin libraries that were loaded by server options, not by `INSTALL SONAME`.
     func loadedLibraries() throws -> [String] {
         try session.query(
             """
@@ -149,7 +149,7 @@ struct ExistingServer {
         ).rows.compactMap { $0[0] }
     }
 
-    /// The plugins that the data loads, after `INSTALL SONAME`.
+    /// The plugins that `INSTALL SONAME` registered in `mysql.plugin`.
     func installedPlugins() throws -> [(name: String, library: String)] {
         try session.query("SELECT LOWER(name), dl FROM mysql.plugin").rows.map { ($0[0] ?? "", $0[1] ?? "") }
     }
@@ -177,9 +177,9 @@ struct ExistingServer {
         }
     }
 
-    // MARK: Its end
+    // MARK: Stopping and restarting the server
 
-    /// Lets it write what it has in memory while clients go on, so that stopping it takes a second and not a minute.
+    /// Flushes InnoDB's dirty pages while clients continue, so that the shutdown takes a second instead of a minute.
     func writeOutMemory() throws {
         try session.query("SET GLOBAL innodb_max_dirty_pages_pct = 0")
         let deadline = ContinuousClock.now + .seconds(120)
@@ -190,8 +190,8 @@ struct ExistingServer {
         }
     }
 
-    /// Ends it in order, and keeps whoever starts it at boot from doing so again.
-    /// - Returns: the transactions that it holds, and the service that was switched off.
+    /// Shuts the server down cleanly, and disables its systemd service.
+    /// - Returns: The server's final GTID state, and the service that was disabled.
     func stop() throws -> (held: GTIDState, service: SystemService?) {
         let binlog = try session.query("SELECT @@log_bin_basename").scalar
         var held = GTIDState(try DatabaseProbe.observe(session).slavePosition.gtids)
@@ -201,7 +201,7 @@ struct ExistingServer {
                 try service.switchOff()
             } else {
                 do throws(SQLError) { try session.query("SHUTDOWN") } catch {
-                    // It may end before it answers.
+                    // The server may exit before it answers SHUTDOWN.
                 }
             }
             let deadline = ContinuousClock.now + .seconds(600)
@@ -220,7 +220,7 @@ struct ExistingServer {
             }
             throw CommandFailure("cannot stop the server: \(error). \(advice)")
         }
-        // Written by a polite shutdown, after the last transaction.
+        // A clean shutdown writes the final GTID state to the binlog's `.state` file.
         if let binlog, let text = FileManager.default.contents(atPath: binlog + ".state") {
             let gtids = String(decoding: text, as: UTF8.self).split(separator: "\n").joined(separator: ",")
             if let state = GTIDState(gtids) { held.advance(to: state) }
@@ -228,12 +228,12 @@ struct ExistingServer {
         return (held, service)
     }
 
-    /// A process that has ended, and that its parent has not reaped, still takes signals.
+    /// Whether the server's process is alive. A zombie still accepts signals, so its state is checked too.
     private var isRunning: Bool {
         kill(pid, 0) == 0 && Self.strings(in: "/proc/\(pid)/stat").first?.contains(") Z ") != true
     }
 
-    /// Starts it again as it was started, and waits until it answers.
+    /// Restarts the server the way it was originally started, and waits until it accepts connections.
     func restart(_ service: SystemService?, as user: uid_t) throws {
         if let service { return try service.switchOn() }
         let command =
@@ -248,7 +248,7 @@ struct ExistingServer {
 
     private static func service(of pid: pid_t) throws -> SystemService? {
         guard FileManager.default.fileExists(atPath: "/run/systemd/system") else { return nil }
-        // The process is 0 for a service that does not exist.
+        // systemd reports a MainPID of 0 for a service that does not exist.
         return try ["mariadb", "mysql", "mysqld"].first { try SystemService.property("MainPID", of: $0) == "\(pid)" }
             .map { try SystemService(name: $0) }
     }

@@ -4,7 +4,7 @@ import MariaDBClient
 
 /// Everything about a running server that its clients can notice, apart from its data.
 struct ServerProfile {
-    /// The global variables; NULL is empty.
+    /// The server's global variables, with NULL as an empty string.
     var variables: [String: String] = [:]
     /// The variables that the server reports as set by an administrator. It misses some, such as the time zone.
     private(set) var configured: Set<String> = []
@@ -12,7 +12,7 @@ struct ServerProfile {
     private(set) var settable: Set<String> = []
     /// The active plugins, such as `authentication ed25519`.
     private(set) var plugins: Set<String> = []
-    /// The addresses on which it listens at its main port. Empty if this user may not inspect the process.
+    /// The addresses on which the server listens at its main port. Empty if this user may not inspect the process.
     private(set) var hosts: Set<String> = []
     private(set) var sockets: Set<String> = []
 
@@ -37,7 +37,7 @@ struct ServerProfile {
         readListeners(of: pid)
     }
 
-    /// No variable shows `skip_character_set_client_handshake`.
+    /// Detects `skip_character_set_client_handshake` by logging in, because no variable shows it.
     private static func honoursCharacterSet(_ login: SQLConfiguration) throws(SQLError) -> Bool {
         var login = login
         (login.characterSet, login.initStatements) = ("macroman", [])
@@ -46,7 +46,8 @@ struct ServerProfile {
         return try session.query("SELECT @@character_set_client").scalar == login.characterSet
     }
 
-    /// Asks the kernel, because the variables do not show sockets that systemd passed to the server.
+    /// Reads the server's listening sockets from `/proc`, because its variables do not show those that systemd passed
+    /// to it.
     private mutating func readListeners(of pid: pid_t) {
         let (files, process) = (FileManager.default, "/proc/\(pid)")
         let descriptors = (try? files.contentsOfDirectory(atPath: process + "/fd")) ?? []
@@ -67,7 +68,7 @@ struct ServerProfile {
             rows("unix", inodeColumn: 6).filter { $0[3] == acceptsConnections }.map { $0[7...].joined(separator: " ") })
     }
 
-    /// - Parameter hex: 32-bit words in the machine's byte order.
+    /// Formats an IP address from `/proc/net/tcp`, which prints 32-bit hex words in the machine's byte order.
     private static func address(hex: Substring) -> String {
         let words = stride(from: 0, to: hex.count, by: 8).compactMap { UInt32(hex.dropFirst($0).prefix(8), radix: 16) }
         var text = [UInt8](repeating: 0, count: Int(INET6_ADDRSTRLEN))

@@ -15,7 +15,8 @@ struct SocketDirectory {
 
     private var rule: String { root + "/etc/tmpfiles.d/mariadb.conf" }
 
-    /// Nil for any other folder, and if an administrator has overridden the rule already.
+    /// Returns nil if the socket is not in a packaged folder, or an administrator has already overridden the tmpfiles
+    /// rule.
     init?(of socket: String?, root: String = "") {
         guard let match = socket?.wholeMatch(of: #/(?:/var)?(/run/(?:mysql|mariadb)[\w.-]*)/[^/]+/#) else { return nil }
         name = String(match.1)
@@ -29,7 +30,7 @@ struct SocketDirectory {
         try setOwner(user)
     }
 
-    /// Undoes ``take(for:)``, if it ran.
+    /// Returns the socket directory to `user` and removes our tmpfiles rule, if that exists.
     func giveBack(to user: String) throws {
         guard FileManager.default.fileExists(atPath: rule) else { return }
         try setOwner(user)

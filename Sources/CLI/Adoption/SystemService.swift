@@ -5,7 +5,7 @@ import MariaDBClient
 import MariaDBServer
 import Platform
 
-/// A service of systemd, with the sockets that start it: Debian's `mariadb.socket` takes the server's port at each boot.
+/// A systemd service with its activation sockets. Debian's `mariadb.socket` takes the server's port at each boot.
 struct SystemService {
     let name: String
     let sockets: [String]
@@ -28,11 +28,11 @@ struct SystemService {
     }
 }
 
-/// The agent's packaged service.
+/// The `wolfscale` systemd service that the package installs.
 struct AgentService {
     private static let startTimeout = Duration.seconds(300)
 
-    /// Nil unless systemd runs, the unit is installed, and it would read this file.
+    /// Returns nil unless systemd runs, the unit is installed, and it would read this configuration file.
     init?(reading file: String) {
         let exists = { (path: String) in FileManager.default.fileExists(atPath: path) }
         guard exists("/run/systemd/system"),
@@ -43,7 +43,7 @@ struct AgentService {
         else { return nil }
     }
 
-    /// Returns when the database takes writes.
+    /// Enables and starts the agent's service, and waits until the database is writable.
     func start(_ configuration: Configuration) throws {
         try SocketDirectory(of: configuration.database.socket)?.take(for: SystemUser.service)
         try ServerProgram.run("/bin/systemctl", ["enable", "--now", "wolfscale"])
@@ -51,7 +51,7 @@ struct AgentService {
         let log = ServerPaths(dataDirectory: configuration.node.dataDirectory).errorLog
         let deadline = ContinuousClock.now + Self.startTimeout
         while (try? SQLSession(login).query("SELECT \(SQLSession.isReadOnly)").scalar) != "0" {
-            // The service's sandbox may hide a file that the trial could read.
+            // The start can still fail: systemd's sandbox may hide a file that the trial server could read.
             let hasAborted =
                 FileManager.default.contents(atPath: log)?.firstRange(of: Data("[ERROR] Aborting".utf8)) != nil
             guard !hasAborted, ContinuousClock.now < deadline else {

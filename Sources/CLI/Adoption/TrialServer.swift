@@ -12,7 +12,7 @@ struct TrialServer {
     struct StartFailure: Error, CustomStringConvertible { let description: String }
 
     let configuration: Configuration
-    /// The OS user of the agent; nil: this one.
+    /// The OS user of the agent; nil for the current user.
     let owner: String?
 
     /// The variables that a trial on an empty database changes, because it runs beside the live server.
@@ -54,11 +54,11 @@ struct TrialServer {
         return profile
     }
 
-    /// Runs on the adopted data, and writes neither accounts nor a binary log.
+    /// Runs the trial server on the adopted data, without writing accounts or a binlog.
     func onAdoptedData() throws -> ServerProfile {
         let paths = ServerPaths(dataDirectory: configuration.node.dataDirectory)
         try DurableFile.makeDirectory(paths.temporary)
-        // The list of hot pages is kept for the real start.
+        // Preserve the buffer pool dump for the real start.
         let arguments = ["--skip-log-bin", "--skip-innodb-buffer-pool-load-at-startup"]
         return try run(
             options(paths), arguments, initStatements: ["SET GLOBAL innodb_buffer_pool_dump_at_shutdown = OFF"],
@@ -96,7 +96,7 @@ struct TrialServer {
         while true {
             do { return try ServerProfile(SQLSession(login), pid: server) } catch let error as SQLError {
                 hasEnded = ChildProcess.wait(for: server, within: .zero) != nil
-                // Numbers from 2000 on are the client's: the server does not answer yet.
+                // Error numbers 2000 to 2999 come from the client library, and mean that the server is not up yet.
                 guard !hasEnded, (2000..<3000).contains(error.errno), ContinuousClock.now < deadline else {
                     throw StartFailure(description: Self.errors(in: paths.errorLog) ?? "\(error)")
                 }

@@ -1,9 +1,9 @@
 import ArgumentParser
 import WANLink
 
-/// A time as commands take it: `90s`, `30m`, `1h`, `2d`.
+/// Parses a duration on the command line: `90s`, `30m`, `1h`, `2d`.
 enum DurationArgument {
-    /// nil for what is no time, and for more than `secondsMax`.
+    /// Returns nil if `text` is not a duration, or exceeds `secondsMax`.
     static func seconds(_ text: String, atMost secondsMax: Int) -> Int? {
         let units: [Character: Int] = ["s": 1, "m": 60, "h": 3_600, "d": 86_400]
         guard let last = text.last, let unit = units[last], let number = Int(text.dropLast()),
@@ -14,13 +14,13 @@ enum DurationArgument {
     }
 }
 
-/// An address as commands take it.
+/// Validates an address on the command line.
 enum PeerAddressArgument {
-    /// Whether `text` is `host:port` with a port to dial.
+    /// Whether `text` is `host:port` with a non-zero port.
     static func isValid(_ text: String) -> Bool { PeerAddress(text).map { $0.port != 0 } ?? false }
 }
 
-/// A file, a folder or a bucket. An empty one comes from a script's variable that is not set, and would name another place.
+/// A path or bucket argument that must not be empty. An unset shell variable would otherwise select the wrong location.
 struct PathArgument: ExpressibleByArgument {
     let path: String
 

@@ -34,7 +34,7 @@ struct BackupCommand: AsyncParsableCommand {
                     return print("\(copy) is complete")
                 }
                 if status?.copyingMB != nil { hasBegun = true }
-                // While the copy is being made, other failures pass.
+                // Failures are ignored while the backup is still copying data.
                 if status?.copyingMB == nil, let failure = status?.failure,
                     Self.counts(failure, before: before.failure, hasBegun: hasBegun, after: .now - asked)
                 {
@@ -46,7 +46,8 @@ struct BackupCommand: AsyncParsableCommand {
             }
         }
 
-        /// What was wrong before may have been put right: it counts only if it stays.
+        /// Whether a reported failure belongs to this backup. An earlier one may have been fixed, so it counts only if
+        /// it persists.
         static func counts(_ failure: String, before: String?, hasBegun: Bool, after waited: Duration) -> Bool {
             hasBegun || failure != before || waited > .seconds(15)
         }
@@ -91,10 +92,10 @@ struct BackupCommand: AsyncParsableCommand {
         }
     }
 
-    /// For scripts. The record itself belongs to the store.
+    /// A backup as `backup list --json` prints it, independent of the stored format.
     private struct ListedBackup: Encodable {
         var id, since, version, node: String
-        /// The last moment that can be restored from it; nil when none can.
+        /// The latest point in time that can be restored from this backup; nil if there is none.
         var until: String?
         var dataBytes, storedBytes: UInt64
 

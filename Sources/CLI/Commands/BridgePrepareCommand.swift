@@ -64,7 +64,7 @@ extension BridgeCommand {
             return getpass("Password of \(admin) on the Galera nodes: ").map { String(cString: $0) } ?? ""
         }
 
-        /// Nobody needs to know it.
+        /// Generates a random password for the agent's account, if its password file does not exist.
         private func makePassword(_ configuration: Configuration) throws {
             guard let path = configuration.database.passwordFile, !FileManager.default.fileExists(atPath: path) else {
                 return

@@ -1,8 +1,8 @@
 import APIModel
 
-/// Both sites of a bridge for people: each Galera node, the channel, the capture, the link.
+/// Formats both sites of a bridge for `wolfscale status`: Galera nodes, replica channel, capture and link.
 enum BridgeReport {
-    /// - Parameter unapplied: how many entries of the log the cluster of this agent has not.
+    /// - Parameter unapplied: How many log entries the local Galera cluster has not applied.
     static func render(_ bridge: BridgeStatus, unapplied: UInt64) -> String {
         var table = TextTable(
             ["SITE", "NODE", "ENDPOINT", "WSREP", "VERDICT", "USE", "READ ONLY", "QUEUE", "PROBE"],
@@ -19,7 +19,7 @@ enum BridgeReport {
         }
         var lines = [table.render()]
         for (index, site) in bridge.sites.enumerated() {
-            // The own site stands first; what others lack is known by their links.
+            // The local site comes first. The lag of other sites is shown with their links.
             lines += self.lines(site, unapplied: index == 0 ? unapplied : nil)
         }
         for link in bridge.links {

@@ -59,7 +59,7 @@ struct CertInitCommand: ParsableCommand {
         }
     }
 
-    /// The new authority comes first in the file, the old ones stay behind it.
+    /// Starts a CA rotation. The new CA comes first in `ca.pem`, and the old ones stay trusted.
     private func addAuthority(_ files: TLSFiles, _ configuration: Configuration) throws {
         let old: String
         do { old = try String(contentsOfFile: files.ca, encoding: .utf8) } catch {

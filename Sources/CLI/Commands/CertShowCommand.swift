@@ -28,13 +28,13 @@ struct CertShowCommand: ParsableCommand {
     }
 }
 
-/// What lies in the files of `[tls]`.
+/// The certificates on this host, as `wolfscale cert show` prints them.
 struct CertificateReport: Encodable {
     struct Entry: Encodable {
-        /// `authority`, `node`, `api`, `proxy` or `relay`.
+        /// The certificate's purpose: `authority`, `node`, `api`, `proxy` or `relay`.
         var kind: String
         var file: String
-        /// The node's name; nil for an authority.
+        /// The node ID in the certificate; nil for a CA.
         var name: String?
         var subject: String
         var issuer: String
@@ -43,7 +43,7 @@ struct CertificateReport: Encodable {
         var notBefore: String
         var notAfter: String
         var daysLeft: Int
-        /// SHA-256.
+        /// The certificate's SHA-256 fingerprint.
         var fingerprint: String
 
         enum CodingKeys: String, CodingKey {
@@ -58,7 +58,7 @@ struct CertificateReport: Encodable {
     var certificates: [Entry] = []
     /// Whether this machine can issue certificates.
     var hasAuthorityKey: Bool
-    /// Why the agent could not use them.
+    /// Why the agent cannot use the certificates; nil if it can.
     var problem: String?
 
     enum CodingKeys: String, CodingKey {

@@ -12,7 +12,7 @@ struct ConfigurationOptions: ParsableArguments {
 
     static let places = ["wolfscale.toml", "/opt/wolfscale/wolfscale.toml", "/etc/wolfscale/wolfscale.toml"]
 
-    /// The file to read; throws when there is none.
+    /// The path of the configuration file. Throws if none exists.
     func path() throws(CommandFailure) -> String {
         if config?.hasPrefix("/") ?? true { Self.leaveForbiddenFolder() }
         if let hidden = Self.hidden(config.map { [$0] } ?? Self.places) {
@@ -34,15 +34,15 @@ struct ConfigurationOptions: ParsableArguments {
         return found
     }
 
-    /// `sudo -u wolfscale` leaves a command in the caller's home, which the agent's user may not enter. No configuration can be read
-    /// there, and Foundation starts no program from there.
+    /// Changes to `/` if the working directory is inaccessible, as the caller's home is after `sudo -u wolfscale`.
+    /// Foundation cannot start programs from such a directory.
     private static func leaveForbiddenFolder() {
         if access(".", X_OK) != 0 { _ = chdir("/") }
     }
 
-    /// The file in a folder that this user may not enter, unless there is one before it that the user may read.
+    /// The first of `paths` that this user may not access, unless an accessible file comes before it.
     ///
-    /// - Parameter look: 0 for a file that is there, else the reason why it can't be seen.
+    /// - Parameter look: Returns 0 if a file exists, and otherwise the `errno`.
     static func hidden(
         _ paths: [String], look: (String) -> CInt = { access($0, F_OK) == 0 ? 0 : errno }
     ) -> String? {
@@ -56,7 +56,7 @@ struct ConfigurationOptions: ParsableArguments {
         return nil
     }
 
-    /// Nil when none was named and there is none.
+    /// Loads the configuration. Returns nil if `--config` is absent and no default file exists.
     func loadIfPresent() throws(CommandFailure) -> Configuration? {
         let isPresent = config != nil || Self.places.contains { FileManager.default.fileExists(atPath: $0) }
         return isPresent ? try load() : nil

@@ -45,7 +45,7 @@ struct CredentialChecks {
         return Check.failure("keys") { try ring.checkLog(.newestSegment) } + backups(ring)
     }
 
-    /// A destination that does not answer is only a warning, because the agent starts without it.
+    /// Checks the backup destination. An unreachable one is only a warning, because the agent starts without it.
     private func backups(_ ring: KeyRing) -> [Check] {
         guard configuration.makesBackups else { return [] }
         do {
@@ -107,7 +107,7 @@ extension Check {
     }
 }
 
-/// Whether the certificates that the configuration asks for can be used.
+/// Checks that this member's TLS certificates are usable.
 struct TLSChecks {
     let configuration: Configuration
     var now = Date()

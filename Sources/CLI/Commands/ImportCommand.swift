@@ -127,7 +127,7 @@ struct ImportCommand: AsyncParsableCommand {
         }
     }
 
-    // MARK: The conversation
+    // MARK: API requests
 
     private static func ask(
         _ request: ImportRequest, _ api: LocalAPI, timeout: Duration = .seconds(20)
@@ -140,7 +140,7 @@ struct ImportCommand: AsyncParsableCommand {
         try api.decode(ImportStatus.self, from: try await api.send(.get, "/cluster/import", timeout: .seconds(20)))
     }
 
-    /// Shows each step until `isDone`.
+    /// Polls the import's status and prints its progress until `isDone`.
     private static func follow(
         _ api: LocalAPI, failing: Bool = false, silently: Bool, until isDone: (ImportStatus) -> Bool
     ) async throws -> ImportStatus {
@@ -149,7 +149,7 @@ struct ImportCommand: AsyncParsableCommand {
             try await Task.sleep(for: .milliseconds(500))
             let status: ImportStatus
             do { status = try await self.status(api) } catch {
-                // The leader may be changing.
+                // Keep polling after an error, because the leader may be changing.
                 if !silently, said != "\(error)" { print("waiting: \(error)") }
                 said = "\(error)"
                 continue

@@ -20,7 +20,7 @@ struct InfoCommand: ParsableCommand {
 }
 
 enum InfoReport {
-    /// `node.id = "a"`, grouped by section; what was not given is marked as default.
+    /// Lists all settings by section, and marks those that have their default.
     static func render(_ configuration: Configuration) -> String {
         var lines = ["wolfscale \(AgentVersion.text), \(configuration.file ?? "no file")"]
         let width = Setting.all.map(\.key.count).max() ?? 0
@@ -40,7 +40,7 @@ enum InfoReport {
         return lines.joined(separator: "\n")
     }
 
-    /// `{"version":…,"file":…,"configuration":{"node":{"id":…}},"given":[…],"warnings":[…]}`
+    /// The output of `wolfscale info --json`.
     static func json(_ configuration: Configuration) throws -> String {
         var sections: [String: [String: Any]] = [:]
         for setting in Setting.all {

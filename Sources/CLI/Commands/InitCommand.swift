@@ -57,7 +57,7 @@ struct InitCommand: ParsableCommand {
             "api.token_file": .text(URL(fileURLWithPath: tokenPath).lastPathComponent),
             "proxy.bind_address": .text("0.0.0.0:8007"),
         ]
-        // The commands send the token of api.token_file.
+        // Loopback callers need no more than `monitor`, because CLI commands send the token in api.token_file.
         values["api.loopback_role"] = .text("monitor")
         values["api.enabled"] = .boolean(true)
         values["proxy.enabled"] = .boolean(true)
@@ -77,7 +77,7 @@ struct InitCommand: ParsableCommand {
 
     private func write(_ values: [String: SettingValue]) throws {
         let (text, token) = (ConfigurationTemplate.render(values), tokenPath)
-        // The password stands in it.
+        // The file contains the database password, so it is not world-readable.
         try DurableFile.write(text, to: output, mode: 0o640, replacing: force)
         print("wrote \(output)")
         if FileManager.default.fileExists(atPath: token) {
@@ -107,7 +107,7 @@ struct InitCommand: ParsableCommand {
         let previous = FileManager.default.contents(atPath: output)
         try write(values)
         do { try adoption.run(comparison) } catch {
-            // With this file, the service would start at the next boot.
+            // Restore the previous configuration: with the new file, the service would start at the next boot.
             try? previous.map { try DurableFile.write(Array($0), to: output, mode: 0o640) }
                 ?? DurableFile.remove(output)
             DurableFile.giveToOwnerOfFolder(output)

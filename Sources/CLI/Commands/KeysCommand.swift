@@ -17,7 +17,7 @@ struct KeysCommand: AsyncParsableCommand {
     @OptionGroup var options: ConfigurationOptions
     @Flag(help: "One JSON object a line.") var json = false
 
-    /// One key, or the unencrypted data.
+    /// The usage of one encryption key, or the data that is stored unencrypted.
     private struct Row: Encodable {
         enum State: String, Encodable { case active, pending, needed, unused, missing, unencrypted }
 

@@ -10,7 +10,7 @@ import Probes
 import ReplicatedLog
 import WANLink
 
-/// Whether this machine has what the configuration asks for. Changes nothing.
+/// Checks that this machine has the directories, ports and programs that the configuration needs. Changes nothing.
 struct MachineChecks {
     let configuration: Configuration
 
@@ -24,7 +24,7 @@ struct MachineChecks {
         return checks + CredentialChecks(configuration: configuration).run() + nodePorts(holder) + database() + rights()
     }
 
-    /// What `wolfscale proxy` needs: its secrets, and its ports.
+    /// Checks the secrets and ports that `wolfscale proxy` needs.
     func runForProxy() -> [Check] {
         let addresses = [
             ("proxy.bind_address", PeerAddress(configuration.proxy.bindAddress)),
@@ -89,7 +89,7 @@ struct MachineChecks {
                 checks.append(Check("ports", .failed, "\(one.key) and \(other.key) both take port \(one.address.port)"))
                 continue
             }
-            // The port may be this node's own. A wrong host is still found.
+            // A running node holds its own ports. Binding port 0 still detects a wrong host.
             let isRunning = holder == .held || (one.key == "database.port" && isServerRunning)
             switch PortProbe.tryBinding(isRunning ? PeerAddress(host: one.address.host, port: 0) : one.address) {
             case .free where isRunning: break
@@ -112,7 +112,7 @@ struct MachineChecks {
         guard configuration.replication.mode == .quorum else { return [] }
         let administration: SQLConfiguration
         do { administration = try configuration.attachedAdministration() } catch {
-            // `CredentialChecks` reports it.
+            // `CredentialChecks` reports an unreadable password file.
             return []
         }
         var checks: [Check] = []
@@ -142,7 +142,7 @@ struct MachineChecks {
         return checks
     }
 
-    /// Only a server that runs can tell, and only to the agent's account.
+    /// Warns about excess privileges of `database.user`. Needs a running server and the agent's account.
     private func rights() -> [Check] {
         guard configuration.node.role.hasDatabase, configuration.replication.mode == .quorum else { return [] }
         let isManaged = configuration.database.managed
@@ -158,7 +158,7 @@ struct MachineChecks {
     }
 
     private func serverOptions(_ server: String) -> [Check] {
-        // The options of plugins from `INSTALL SONAME` are known only together with the data.
+        // Without its data directory, mariadbd does not know the options of plugins from `INSTALL SONAME`.
         let plugins =
             isServerRunning ? try? DatabaseProbe.plugins(SQLSession(RestoredServer(paths: paths).login())) : nil
         let options = configuration.database.serverOptions + (plugins ?? []).map { "plugin_load_add=\($0)" }

@@ -75,7 +75,7 @@ struct MembersCommand: AsyncParsableCommand {
     }
 }
 
-/// The members for people.
+/// Formats the table of members for the terminal.
 enum MembersReport {
     static func render(_ cluster: ClusterStatus) -> String {
         var table = TextTable(

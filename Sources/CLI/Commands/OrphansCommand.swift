@@ -9,7 +9,7 @@ struct OrphansCommand: AsyncParsableCommand {
         discussion: "Run it where `wolfscale status` reports the orphans. No subcommand deletes an export.",
         subcommands: [List.self, Show.self, Apply.self, Discard.self])
 
-    /// The arguments that choose exports.
+    /// The command-line arguments that select exports of orphaned transactions.
     struct Selection: ParsableArguments {
         @Argument(help: "An export from `wolfscale orphans list`. Default: all that are open or partial.")
         var export: String?

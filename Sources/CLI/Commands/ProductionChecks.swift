@@ -6,7 +6,7 @@ import Foundation
 import Platform
 import Probes
 
-/// What a host and its cluster lack for real data, each with its remedy. docs/production.md has the same list with more words.
+/// The production-readiness checks of `wolfscale validate --production`. docs/production.md explains them.
 struct ProductionChecks {
     let configuration: Configuration
     var memoryBytes = ProcessInfo.processInfo.physicalMemory
@@ -17,7 +17,8 @@ struct ProductionChecks {
 
     // MARK: This host
 
-    /// Nobody knows what else needs memory here; but a server with a fraction of it reads from the disk what it could have kept.
+    /// Warns if the InnoDB buffer pool takes nearly all of the host's memory, or so little that it causes needless disk
+    /// reads.
     func memory() -> [Check] {
         guard configuration.node.role.hasDatabase, configuration.database.managed else { return [] }
         let text = ServerOptions.value(of: "innodb_buffer_pool_size", in: configuration.database.serverOptions)
@@ -40,7 +41,7 @@ struct ProductionChecks {
         ]
     }
 
-    /// What an option says, as `8G`; nil for nonsense, which the server itself refuses.
+    /// Parses a size such as `8G`. Returns nil for an invalid one, which the server itself rejects.
     private static func bytes(_ text: String) -> UInt64? {
         let shift = ["K": 10, "M": 20, "G": 30, "T": 40][text.suffix(1).uppercased()]
         return UInt64(shift == nil ? text : String(text.dropLast())).map { $0 << (shift ?? 0) }
@@ -131,7 +132,7 @@ struct ProductionChecks {
         return Check("hosts", .ok, "\(voters.count) hosts vote, and all are active")
     }
 
-    /// Prometheus asks every few seconds.
+    /// Checks that something scrapes `/metrics`. Prometheus does so every few seconds.
     func monitoring(_ metrics: String) -> Check {
         let requests = metrics.split(separator: "\n")
             .filter { $0.hasPrefix("wolfscale_api_requests_total{") && $0.contains(#"route="/metrics""#) }

@@ -35,7 +35,8 @@ struct RebuildCommand: AsyncParsableCommand {
         try await follow(api, since: asked.copiedAt)
     }
 
-    /// - Parameter previous: when the database was last copied before.
+    /// Prints the rebuild's progress until it ends. `previous` is the time of the member's last rebuild before this
+    /// one.
     private func follow(_ api: LocalAPI, since previous: String?) async throws {
         var said = ""
         var hasBegun = false
@@ -47,7 +48,7 @@ struct RebuildCommand: AsyncParsableCommand {
                 throw CommandFailure("\(node) is not a member any more")
             }
             if let failure = member.rebuild?.failure { throw CommandFailure("\(node) keeps its database: \(failure)") }
-            // A small database is copied between two looks.
+            // A small database may be rebuilt entirely between two polls.
             hasBegun = hasBegun || member.state == .rebuilding || member.copiedAt != previous
             if hasBegun, member.state == .active, member.condition == nil {
                 if json { return try member.printAsJSON() }

@@ -33,7 +33,7 @@ struct ReleaseCommand: ParsableCommand {
         guard FileManager.default.fileExists(atPath: paths.data + "/mysql") else {
             throw CommandFailure("\(paths.data) holds no database")
         }
-        // Holds the lock, so that no agent starts meanwhile.
+        // Hold the data directory's lock, so that no agent starts meanwhile.
         let directory: DataDirectory
         do { directory = try DataDirectory.open(paths.dataDirectory) } catch { throw CommandFailure("\(error)") }
         defer { withExtendedLifetime(directory) {} }
@@ -77,7 +77,7 @@ struct ReleaseCommand: ParsableCommand {
                 + "active, stop it again and repeat this; or add --force")
     }
 
-    /// The agent's channel, and what was left to apply of it: nothing, after an orderly stop.
+    /// Removes the agent's replica channel and its relay logs, which are fully applied after a clean stop.
     private func forgetReplication(_ data: String) throws {
         for name in try FileManager.default.contentsOfDirectory(atPath: data)
         where ["master.info", "relay-log.info", "multi-master.info"].contains(name) || name.hasPrefix("relay.") {
@@ -85,7 +85,7 @@ struct ReleaseCommand: ParsableCommand {
         }
     }
 
-    /// The keys and certificates of an adopted server, which its next owner cannot read in the agent's directory.
+    /// Copies an adopted server's keys and certificates back, because its next owner cannot read the agent's directory.
     private func copyFiles(from folder: String, to data: String) throws {
         guard FileManager.default.fileExists(atPath: folder) else { return }
         for name in try FileManager.default.contentsOfDirectory(atPath: folder) {

@@ -57,7 +57,7 @@ struct RestoreCommand: AsyncParsableCommand {
             let backup = RestoredBackup(catalog: try catalog(for: configuration), target: target)
             return try await tables.run(request, backup, configuration, directory: dataDir?.path)
         }
-        // The page size, for instance, must be as it was.
+        // The scratch server needs the original server options, such as the page size.
         let known = inspect ? try options.loadIfPresent() : nil
         var configuration =
             try inspect ? Configuration.scratch(dataDir?.path, known?.database.serverOptions ?? []) : options.load()

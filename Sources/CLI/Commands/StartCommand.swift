@@ -60,7 +60,7 @@ struct JoinCommand: AsyncParsableCommand {
     }
 }
 
-/// `--log-level`, for the commands that run on.
+/// `--log-level`, for long-running commands.
 struct LogOptions: ParsableArguments {
     @Option(name: .long, help: "Overrides log.level: trace, debug, info, notice, warning, error or critical.")
     var logLevel: String?
@@ -72,7 +72,7 @@ struct LogOptions: ParsableArguments {
         throw ValidationError("\(logLevel) is no log level (\(levels.joined(separator: ", ")))\(near)")
     }
 
-    /// Sets the process's logging up.
+    /// Sets up logging for the process, and returns the configuration with `--log-level` applied.
     func apply(to configuration: Configuration) -> Configuration {
         var configuration = configuration
         if let level = logLevel.flatMap({ Configuration.LogLevel(rawValue: $0) }) { configuration.log.level = level }

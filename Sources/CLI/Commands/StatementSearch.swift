@@ -4,10 +4,10 @@ import MariaDBWire
 import Platform
 import ReplicatedLog
 
-/// Finds a statement in the log, so that somebody can return to the moment before it.
+/// Finds a statement in the log, so that an administrator can restore to the point just before it.
 struct StatementSearch {
     private let words: [String]
-    /// The same for changes of rows, of which the log has no text: `DELETE FROM orders WHERE …` is `DELETE orders`.
+    /// The search words for row events, which have no SQL text: `DELETE FROM orders WHERE …` becomes `DELETE orders`.
     private let rowWords: [String]
 
     init(_ text: String) throws(CommandFailure) {
@@ -20,7 +20,7 @@ struct StatementSearch {
         var time: String
         var lsn: LSN
         var gtid: GTID
-        /// The last transaction before it.
+        /// The GTID of the transaction before the match.
         var previous: GTID?
         var line: String
     }
@@ -40,7 +40,7 @@ struct StatementSearch {
     }
 
     private func matches(in batch: Batch, after last: inout GTID?) -> [Match] {
-        // Damage is what `wal inspect` reports.
+        // Damaged batches are skipped here; `wal inspect` without `--find` reports them.
         guard let entries = try? batch.entries() else { return [] }
         var matches: [Match] = []
         for (index, entry) in entries.enumerated() {
@@ -71,7 +71,7 @@ struct StatementSearch {
         if let previous = match.previous { print("  the moment before it: wolfscale restore --to-gtid \(previous)") }
     }
 
-    /// Whether the words occur in this order. A table is also found without its schema.
+    /// Whether the search words occur in `line` in order. A table also matches without its schema.
     func isMatch(_ line: String) -> Bool {
         let found = Self.words(line)
         return Self.occur(words, in: found) || !rowWords.isEmpty && Self.occur(rowWords, in: found)
@@ -90,7 +90,7 @@ struct StatementSearch {
         guard let verb = words.first, ["insert", "replace", "update", "delete"].contains(verb) else { return [] }
         let names = words.dropFirst().prefix { !["set", "where", "values", "value", "select"].contains($0) }
         let table = names.filter { !["from", "into", "ignore", "low_priority", "quick", "delayed"].contains($0) }
-        // A REPLACE is logged as what it did.
+        // A REPLACE is logged as the row changes that it made, so only its table is matched.
         return table.prefix(1).isEmpty ? [] : (verb == "replace" ? [] : [verb]) + table.prefix(1)
     }
 

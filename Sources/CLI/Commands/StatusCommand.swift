@@ -24,10 +24,10 @@ struct StatusCommand: AsyncParsableCommand {
             try await Task.sleep(for: .seconds(1))
             do throws(CommandFailure) {
                 let text = try await look(api)
-                // The screen is cleared only when all of the new one is there.
+                // Clear the screen only once the new status is complete.
                 print((json ? "" : Self.clear) + text)
             } catch {
-                // An agent that is restarted is waited for.
+                // Keep watching after an error, because the agent may be restarting.
                 let text = json ? error.description : Self.clear + error.description
                 FileHandle.standardError.write(Data((text + "\n").utf8))
             }
@@ -51,7 +51,7 @@ struct StatusCommand: AsyncParsableCommand {
     }
 }
 
-/// A node's status for people.
+/// Formats a node's status for the terminal.
 enum StatusReport {
     static func render(_ status: NodeStatus) -> String {
         let node = status.node
@@ -132,7 +132,7 @@ enum StatusReport {
     }
 }
 
-/// The lines to the other members for people.
+/// Formats the links to other members for the terminal.
 enum LinksReport {
     private static let barWidth = 20
 
@@ -149,7 +149,7 @@ enum LinksReport {
         return parts.joined(separator: ", ")
     }
 
-    /// `[########            ] 41 %, 12345 entries (512 MB) to go at 11 MB/s, about 46 s`
+    /// A progress bar such as `[########            ] 41 %, 12345 entries (512 MB) to go at 11 MB/s, about 46 s`.
     static func progress(_ catchUp: CatchUp) -> String {
         let done = Int((catchUp.fractionDone * Double(barWidth)).rounded(.down))
         let bar = String(repeating: "#", count: done) + String(repeating: " ", count: barWidth - done)

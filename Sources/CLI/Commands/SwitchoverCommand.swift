@@ -26,7 +26,7 @@ struct SwitchoverCommand: AsyncParsableCommand {
     func run() async throws {
         let api = try LocalAPI(options.load())
         if force, !dryRun {
-            // What would be refused is not asked about.
+            // Do a dry run first, so that the user is not asked to confirm a switchover that would be refused.
             let trial = SwitchoverRequest(to: to, site: site, force: true, dryRun: true)
             let answer = try await api.send(.post, "/cluster/switchover", body: trial)
             let risk = try api.decode(SwitchoverResult.self, from: answer).risk ?? "The other site may lose writes."
@@ -42,7 +42,8 @@ struct SwitchoverCommand: AsyncParsableCommand {
         print("\(result.leaderID) leads, term \(result.term)\(pause)")
     }
 
-    /// A move to another site is in the log, so the next leader completes it if this one fails before it can answer.
+    /// Requests the switchover. If the answer to a site switchover is lost, polls for its outcome: it is recorded in
+    /// the log, so the next leader completes it.
     private func move(_ request: SwitchoverRequest, _ api: LocalAPI) async throws -> Data {
         func cluster() async throws -> ClusterStatus {
             try api.decode(ClusterStatus.self, from: try await api.send(.get, "/cluster"))

@@ -8,7 +8,7 @@ import MariaDBClient
 import Platform
 import Probes
 
-/// `restore --table` and `restore --schema`: puts tables as they were beside the live ones.
+/// The options of `restore --table` and `restore --schema`, which restore tables from a backup beside the live ones.
 struct TableRestoreOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp("Bring back this table, as shop.orders; may be given several times.", valueName: "table"))
@@ -23,7 +23,7 @@ struct TableRestoreOptions: ParsableArguments {
     var newName: String?
     @Flag(help: "Print what was restored as JSON, and nothing else.") var json = false
 
-    /// Nil when whole data directories are restored.
+    /// The tables to restore; nil for a restore of the whole data directory.
     func request(_ options: ConfigurationOptions) throws -> RestoredTables? {
         let selection: RestoredTables.Selection
         switch (table.isEmpty, schema) {
@@ -52,7 +52,6 @@ struct TableRestoreOptions: ParsableArguments {
     ) async throws {
         StandardErrorLog.bootstrap(level: .error, format: .text)
         let say: @Sendable (String) -> Void = { [json] text in
-            // At once, also where the output is not a terminal.
             if !json { FileHandle.standardOutput.write(Data((text + "\n").utf8)) }
         }
         do {
@@ -88,7 +87,7 @@ struct TableRestoreOptions: ParsableArguments {
 }
 
 extension RestorePoint {
-    /// For people.
+    /// Describes the restore point for messages.
     fileprivate func moment(_ target: RestoreTarget) -> String {
         if case .time(let time) = target { return Moment.show(time) }
         let time = time.map { Moment.show($0) }

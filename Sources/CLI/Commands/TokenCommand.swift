@@ -124,7 +124,7 @@ private struct ShownToken: Encodable {
     var created: String
     var expires: String?
     var revoked: String?
-    /// Only of one just made.
+    /// The token's secret, which is only available when it is created.
     var token: String?
 
     init(_ record: TokenRecord, now: Date) {

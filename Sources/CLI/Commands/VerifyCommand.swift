@@ -59,7 +59,7 @@ struct VerifyCommand: AsyncParsableCommand {
                 said = table
                 continue
             }
-            // Its report may not have arrived yet.
+            // The status may still be that of the previous verification.
             guard hasBegun || status.finishedAt != before.finishedAt || status.failure != nil else { continue }
             return status
         }
@@ -98,7 +98,7 @@ struct VerifyCommand: AsyncParsableCommand {
             : "`wolfscale verify --repair` gives the members what the leader has"
     }
 
-    /// A leader of an earlier release compares rows only.
+    /// Names what was compared besides rows. A leader of an earlier release compares only rows.
     private func others(_ status: VerificationStatus) -> String {
         guard status.definitions != nil else { return "" }
         return table == nil ? ", accounts and definitions" : " and definitions"

@@ -6,8 +6,8 @@ import MariaDBWire
 import Platform
 import WANLink
 
-/// How a command on this host writes into the cluster, whoever leads: through the proxy, as an account of its own. Without a proxy it
-/// reaches the host's own database, which takes writes only if it leads.
+/// A temporary SQL account with which a command writes to the leader through the proxy. Without a proxy it connects to
+/// the local database, which is writable only on the leader.
 struct ClusterLogin {
     let login: SQLConfiguration
 
@@ -36,7 +36,7 @@ struct ClusterLogin {
         return ClusterLogin(login: login)
     }
 
-    /// The account drops itself. From any thread.
+    /// Drops the temporary account. Safe to call from any thread.
     func end() {
         do throws(SQLError) {
             let session = try SQLSession(login)

@@ -7,7 +7,7 @@ import NIOCore
 import NIOHTTP1
 import Platform
 
-/// The HTTP API of the agent on this machine, as the commands use it.
+/// The CLI's client for the HTTP API of the local agent.
 struct LocalAPI: Sendable {
     enum Method: String { case get = "GET", post = "POST", delete = "DELETE" }
 
@@ -15,7 +15,7 @@ struct LocalAPI: Sendable {
     private let token: String?
     private let file: String
     private let caller: APICaller
-    /// Needs no token. Nil where the environment names another address than the file.
+    /// The API's Unix socket, which needs no token. Nil if the environment overrides the API's address.
     private let socket: String?
     private static let answerBytesMax = 16 << 20
 
@@ -36,9 +36,9 @@ struct LocalAPI: Sendable {
         do { token = try configuration.apiToken() } catch { token = nil }
     }
 
-    /// The answer's body as it is; a refusal becomes a failure with the reason that the agent gave.
+    /// Sends a request and returns the response body. An error status throws with the agent's reason.
     ///
-    /// - Parameter timeout: Long enough for an agent that stands still for some seconds, as on a busy host.
+    /// - Parameter timeout: The default allows for an agent that stalls for some seconds on a busy host.
     func send(
         _ method: Method, _ path: String, body: (any Encodable & Sendable)? = nil, timeout: Duration = .seconds(30)
     ) async throws(CommandFailure) -> Data {
@@ -62,7 +62,7 @@ struct LocalAPI: Sendable {
             do { if let socket { return try await ask(.socket(socket), token: nil) } } catch APICaller.Failure
                 .unreachable
             {
-                // Other users may not open it, and agents of earlier releases have none.
+                // Fall back to TCP: other users may not open the socket, and earlier releases have none.
             }
             return try await ask(.url(base), token: token)
         } catch let failure as APICaller.Failure { throw explain(failure) } catch {
@@ -120,6 +120,6 @@ struct LocalAPI: Sendable {
 }
 
 extension Data {
-    /// For `--json`: as the API sent it.
+    /// Prints an API response unchanged, for `--json`.
     func printAsIs() { print(String(decoding: self, as: UTF8.self)) }
 }

@@ -11,7 +11,7 @@ struct SystemUser {
 
     let name: String
 
-    /// Asks the kernel as that user, so that groups, ACLs and parent folders count.
+    /// Tests file access by running `test` as this user, so that groups, ACLs and parent folders count.
     func may(_ access: Access, _ path: String) -> Bool {
         var command = ["/usr/bin/test", access.rawValue, path]
         if geteuid() == 0, let setpriv = ServerProgram.find("setpriv"), let group = getpwnam(name)?.pointee.pw_gid {

@@ -1,4 +1,4 @@
-/// Columns for people: as wide as their widest cell, numbers to the right.
+/// A plain-text table whose columns are as wide as their widest cell.
 struct TextTable {
     private var rows: [[String]]
     private let rightAligned: Set<Int>

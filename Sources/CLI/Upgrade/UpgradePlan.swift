@@ -2,12 +2,13 @@ import APIModel
 import ClusterCore
 import Probes
 
-/// Which host is upgraded next, what is to be done there, and what stands in the way. Made from what the members report.
+/// The plan for a rolling upgrade, derived from the members' status: the order of hosts, their steps, and what blocks
+/// them.
 struct UpgradePlan: Equatable, Sendable {
     enum Step: String, Sendable, Encodable {
         case installAgent = "install_agent"
         case installMariaDB = "install_mariadb"
-        /// Another release of MariaDB is installed than the one that runs.
+        /// Restart the database, because the installed release of MariaDB differs from the running one.
         case restart
     }
 
@@ -16,10 +17,10 @@ struct UpgradePlan: Equatable, Sendable {
         var role: Role
         var leads: Bool
         var state: MemberState
-        /// Nil when the member does not say.
+        /// The member's software versions; nil if it does not report them.
         var software: MemberSoftware?
         var steps: [Step] = []
-        /// Why the release that is installed there must not start.
+        /// Why the MariaDB release that is installed on the host must not be started.
         var problem: String?
     }
 
@@ -27,23 +28,23 @@ struct UpgradePlan: Equatable, Sendable {
     struct Obstacle: Equatable, Sendable {
         var member: String
         var reason: String
-        /// The agents are dealing with it.
+        /// Whether the agents will resolve the condition automatically.
         var passes: Bool
     }
 
-    /// Learners and witnesses, then followers, then the leader.
+    /// The hosts in upgrade order: learners and witnesses, then followers, then the leader.
     var hosts: [Host]
     var obstacles: [Obstacle]
     var warnings: [String]
     /// Until when an upgrade can be undone, and how.
     var wayBack: String
 
-    /// The first host that has something to do; nil when all run the same releases.
+    /// The first host with pending upgrade steps; nil if all run the same releases.
     var next: Host? { hosts.first { !$0.steps.isEmpty } }
 
     func needsRestart(_ id: String) -> Bool { hosts.contains { $0.id == id && $0.steps.contains(.restart) } }
 
-    /// With which this release of WolfScale was tested.
+    /// The MariaDB series with which this release of WolfScale was tested.
     static let testedSeries = [
         ServerVersion.Series(10, 6), ServerVersion.Series(10, 11), ServerVersion.Series(11, 4),
         ServerVersion.Series(11, 8),
@@ -68,14 +69,14 @@ struct UpgradePlan: Equatable, Sendable {
 
     private static func rank(_ host: Host) -> Int {
         let part = host.leads ? 2 : host.role == .voter ? 1 : 0
-        // Who is done comes first, then who needs no more than a restart.
+        // Upgraded hosts sort first, then those that only need a restart.
         let progress = host.steps.isEmpty ? 0 : host.steps == [.restart] ? 1 : 2
         return part * 3 + progress
     }
 
     // MARK: One host
 
-    /// The newest releases that a member has.
+    /// The versions to upgrade to: the newest that any member has.
     private struct Goal {
         var agent: ServerVersion?
         var mariadb: ServerVersion?
@@ -126,7 +127,7 @@ struct UpgradePlan: Equatable, Sendable {
 
     private static func obstacles(_ members: [MemberStatus]) -> [Obstacle] {
         let voters = members.filter(\.role.votes)
-        // A learner may be far behind. One whose database is just being restarted is waited for.
+        // A lagging learner does not block the upgrade, but one whose database is restarting does.
         let inactive = members.filter { $0.state != .active && ($0.role.votes || $0.state == .syncing) }
         let answering = voters.count { $0.state != .offline }
         let isLast = voters.count > 2 && answering - 1 < voters.count / 2 + 1
@@ -153,7 +154,7 @@ struct UpgradePlan: Equatable, Sendable {
 extension MemberSoftware {
     var runningVersion: ServerVersion? { mariadb.flatMap { ServerVersion($0) } }
     var installedVersion: ServerVersion? { installed.flatMap { ServerVersion($0) } }
-    /// `mariadb-upgrade` has failed there.
+    /// Whether the system tables are from an older series, which means that `mariadb-upgrade` failed.
     var hasOldTables: Bool {
         guard let tables = tables.flatMap({ ServerVersion($0) }), let running = runningVersion else { return false }
         return tables.series < running.series
@@ -161,7 +162,7 @@ extension MemberSoftware {
 }
 
 extension MemberState {
-    /// Whether it becomes active by itself.
+    /// Whether a member in this state becomes active without intervention.
     fileprivate var passes: Bool {
         switch self {
         case .lagging, .syncing, .joining, .rebuilding, .repairing: true
@@ -170,8 +171,8 @@ extension MemberState {
     }
 }
 
-/// How an upgrade of MariaDB can be undone. A server cannot read what a newer series has written, and a copy never goes to an
-/// older series. So one member of the older series must be left.
+/// Explains how to roll back a MariaDB upgrade. A server cannot read a newer series' files, and is never rebuilt from
+/// one, so a member of the older series must remain.
 struct WayBack: Equatable, CustomStringConvertible {
     private(set) var description: String
 

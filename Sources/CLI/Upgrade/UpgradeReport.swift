@@ -3,7 +3,7 @@ import ClusterCore
 import Foundation
 
 extension UpgradePlan.Host {
-    /// What to run there.
+    /// The shell commands that upgrade this host.
     var commands: [String] {
         let isManaged = software?.mode != "attached"
         return steps.flatMap { step -> [String] in
@@ -17,13 +17,14 @@ extension UpgradePlan.Host {
 
     private static let packages = "sudo apt-get update && sudo apt-get install mariadb-server mariadb-backup"
     static let managed = [packages, "sudo wolfscale upgrade next"]
-    /// A stopped agent has handed leadership over, and leaves the server running.
+    /// The upgrade commands for an attached server. Stopping the agent transfers leadership, and leaves the server
+    /// running.
     static let attached = [
         "sudo systemctl stop wolfscale", packages, "sudo mariadb-upgrade", "sudo systemctl start wolfscale",
     ]
 }
 
-/// The plan for people.
+/// Formats the upgrade plan for the terminal.
 enum UpgradeReport {
     static func render(_ plan: UpgradePlan) -> String {
         var parts = [table(plan)]
@@ -73,7 +74,7 @@ enum UpgradeReport {
 }
 
 extension UpgradePlan {
-    /// For `--json`.
+    /// The upgrade plan as `--json` prints it.
     struct Record: Encodable {
         struct Host: Encodable {
             var id: String

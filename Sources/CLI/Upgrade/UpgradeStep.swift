@@ -3,15 +3,16 @@ import ClusterCore
 import Foundation
 import Platform
 
-/// What `wolfscale upgrade next` does on one host. Every step looks first at what is, so it may be interrupted and run again.
+/// Runs `wolfscale upgrade next` on one host. Each step checks the current state first, so it can be interrupted and
+/// rerun.
 struct UpgradeStep {
     let api: LocalAPI
     var asks = true
     var isQuiet = false
 
-    /// `mariadb-upgrade` looks at every table.
+    /// How long to wait for a database. It is long because `mariadb-upgrade` checks every table.
     private static let patience = Duration.seconds(3_600)
-    /// An agent sees within this time that a package was installed.
+    /// How long an agent may take to detect a newly installed package.
     private static let noticing = Duration.seconds(3)
 
     func plan() async throws -> UpgradePlan {
@@ -23,7 +24,7 @@ struct UpgradeStep {
         return UpgradePlan(try await cluster())
     }
 
-    /// - Returns: the plan for what comes after it.
+    /// Upgrades this host if it is next, and returns the remaining plan.
     func run() async throws -> UpgradePlan {
         let own = try await status().node.id
         let plan = try await settledPlan(own)
@@ -60,9 +61,9 @@ struct UpgradeStep {
         return UpgradeReport.toDo(next, isNext: true)
     }
 
-    // MARK: Looking
+    // MARK: Waiting for the cluster
 
-    /// The plan once no member is on its way back. Throws when one does not come back by itself.
+    /// Waits until no member is recovering, and returns the plan. Throws if a member needs intervention.
     private func settledPlan(_ own: String) async throws -> UpgradePlan {
         let (begun, deadline) = (ContinuousClock.now, ContinuousClock.now + Self.patience)
         var said = ""
@@ -90,7 +91,7 @@ struct UpgradeStep {
         try api.decode(ClusterStatus.self, from: try await api.send(.get, "/cluster"))
     }
 
-    // MARK: Acting
+    // MARK: Restarting the database
 
     private func confirm(_ host: UpgradePlan.Host, of plan: UpgradePlan) throws {
         guard asks else { return }
@@ -112,7 +113,7 @@ struct UpgradeStep {
         try await awaitDatabase(own, through: .zero)
     }
 
-    /// Returns when the database does its part, and has everything through that entry.
+    /// Waits until the local database serves in its role and has applied the log through `lsn`.
     private func awaitDatabase(_ own: String, through lsn: LSN) async throws {
         let deadline = ContinuousClock.now + Self.patience
         var said = ""

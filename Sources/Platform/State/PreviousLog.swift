@@ -2,10 +2,11 @@ import ClusterCore
 import Foundation
 import ReplicatedLog
 
-/// The release before kept term, vote, membership and identity in the state store, not with the log.
+/// Migration from an early release, which kept term, vote, membership and identity in the state store instead of the
+/// log.
 extension StateStore {
-    /// What an older release left here; nil when there is nothing, or it was taken over before.
-    /// - Parameter log: The id that its log gets.
+    /// The log metadata that an early release stored in SQLite; nil if there is none, or it was already migrated.
+    /// - Parameter log: The ID to give the migrated log.
     package func previousLog(named log: LogID) throws(StateStoreError) -> LogMetadata? {
         try read { db in
             let tables = try db.run("SELECT 1 FROM sqlite_master WHERE name = 'identity'")
@@ -21,13 +22,14 @@ extension StateStore {
             let committed = try db.run("SELECT committed_lsn FROM progress").first?.first?.integer ?? 0
             return LogMetadata(
                 log: log, identity: identity, hardState: hardState,
-                // Its term was not kept. It counts only where the log has purged its entry, and then only for its era.
+                // The term of the membership entry was not stored. It matters only if the entry was purged, and then
+                // only for its era.
                 membership: try self.lastMembership(db, through: committed, hardState.term),
                 told: try self.lastMembership(db, through: .max, hardState.term))
         }
     }
 
-    /// The log has its own metadata now.
+    /// Drops the legacy tables. Call it once the log has its own metadata file.
     package func forgetPreviousLog() throws(StateStoreError) { try migrate() }
 
     private func lastMembership(_ db: SQLite, through lsn: Int64, _ term: Term) throws -> MembershipRecord? {

@@ -25,7 +25,7 @@ final class SQLite {
 
     private var handle: OpaquePointer?
 
-    /// Opens a file, or makes it.
+    /// Opens the SQLite file, creating it if necessary.
     init(path: String) throws(Failure) {
         let code = sqlite3_open_v2(path, &handle, SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE, nil)
         guard code == SQLITE_OK else {
@@ -38,7 +38,7 @@ final class SQLite {
 
     deinit { sqlite3_close_v2(handle) }
 
-    /// Folds SQLite's own log back. Nothing may be called afterwards.
+    /// Checkpoints SQLite's write-ahead log and closes the connection, which must not be used afterwards.
     func close() throws(Failure) {
         let code = sqlite3_close(handle)
         guard code == SQLITE_OK else { throw failure(code) }
@@ -51,7 +51,7 @@ final class SQLite {
         guard code == SQLITE_OK else { throw failure(code) }
     }
 
-    /// Executes one statement, with `values` for its question marks.
+    /// Executes one statement, binding `values` to its `?` placeholders.
     @discardableResult
     func run(_ sql: String, _ values: [Value] = []) throws(Failure) -> [[Value]] {
         var statement: OpaquePointer?
@@ -72,14 +72,14 @@ final class SQLite {
         }
     }
 
-    /// All that `body` changes, or nothing.
+    /// Runs `body` in a transaction, and rolls back if it throws.
     func transaction(_ body: () throws -> Void) throws {
         try execute("BEGIN IMMEDIATE")
         do {
             try body()
             try execute("COMMIT")
         } catch {
-            // After some errors SQLite has done that by itself.
+            // After some errors SQLite has already rolled back automatically.
             if sqlite3_get_autocommit(handle) == 0 { try execute("ROLLBACK") }
             throw error
         }
@@ -98,7 +98,7 @@ final class SQLite {
         case .integer(let value): sqlite3_bind_int64(statement, index, value)
         case .text(let value): sqlite3_bind_text(statement, index, value, Int32(value.utf8.count), copied)
         case .bytes(let value):
-            // For no bytes, SQLite would take a null pointer for NULL.
+            // An empty array may have a null pointer, which SQLite would bind as NULL.
             value.isEmpty
                 ? sqlite3_bind_zeroblob(statement, index, 0)
                 : sqlite3_bind_blob(statement, index, value, Int32(value.count), copied)

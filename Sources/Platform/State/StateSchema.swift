@@ -1,12 +1,13 @@
-/// The tables of the state store, and how older files become newer ones.
+/// The state store's tables and schema migrations.
 enum StateSchema {
-    /// "WOLF", in the header of our SQLite files.
+    /// The `application_id` in the header of our SQLite files: "WOLF" in ASCII.
     static let applicationID: Int64 = 0x574F_4C46
 
-    /// A released step is never changed; what is new is added as another one. Files list the names of theirs in a table.
+    /// The schema migrations, in order. Never change a released one; append another. Each file records those it has
+    /// applied.
     static let steps: [(name: String, script: String)] = [
         (
-            // Term, vote and identity were here then. They are with the log now; see ``StateStore/previousLog(named:)``.
+            // This layout holds term, vote and identity, which ``StateStore/previousLog(named:)`` migrates to the log.
             "1: first layout",
             """
             CREATE TABLE hard_state (
@@ -35,8 +36,8 @@ enum StateSchema {
         ),
     ]
 
-    /// Tells our file from others before anything in it is changed, then makes or keeps the first layout: what an older release
-    /// left there must be taken over before it goes.
+    /// Verifies that the file is ours before changing it, and creates the schema in a new one. An older schema is left
+    /// as it is, because its data must be moved to the log first.
     static func prepare(_ db: SQLite, path: String) throws {
         let found = try db.run("PRAGMA application_id").first?.first?.integer ?? 0
         if found != applicationID {
@@ -45,14 +46,14 @@ enum StateSchema {
             try db.execute("PRAGMA application_id = \(applicationID)")
         }
         try db.execute("PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL")
-        // The name is that of the library which made the first files.
+        // The migrations table is named after GRDB, the library that created the first files.
         try db.execute("CREATE TABLE IF NOT EXISTS grdb_migrations (identifier TEXT NOT NULL PRIMARY KEY)")
         let done = try done(db)
         guard done.isSubset(of: steps.map(\.name)) else { throw StateStoreError.newer(path: path) }
         if done.isEmpty { try migrate(db) }
     }
 
-    /// - Parameter last: How far to go.
+    /// - Parameter last: The number of the last migration to apply.
     static func migrate(_ db: SQLite, through last: Int = steps.count) throws {
         let done = try done(db)
         for step in steps.prefix(last) where !done.contains(step.name) {

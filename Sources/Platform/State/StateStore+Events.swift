@@ -1,10 +1,10 @@
 import ClusterCore
 import Foundation
 
-/// Something that happened to this node or its cluster, with the reason, kept for people to read.
+/// An entry in the node's event history: what happened to the node or its cluster, and why.
 package struct Event: Hashable, Sendable {
     package var time: Date
-    /// A short word, such as `failover`.
+    /// The type of the event, such as `failover`.
     package var kind: String
     package var reason: String
     var details: [String: String]
@@ -24,12 +24,12 @@ package struct Event: Hashable, Sendable {
 }
 
 extension StateStore {
-    /// How many events are kept at most; the oldest go.
+    /// The maximum number of stored events. The oldest are deleted first.
     static let eventsMax = 10_000
-    /// They go in steps of so many.
+    /// How many old events are deleted at a time.
     private static let eventsStep = 100
 
-    /// Not durably: an election does not wait for its own history.
+    /// Stores an event without fsync, so that an election does not wait for its own history.
     package func record(_ event: Event) throws(StateStoreError) {
         try writeRelaxed { db in
             let details = String(decoding: try JSONEncoder().encode(event.details), as: UTF8.self)

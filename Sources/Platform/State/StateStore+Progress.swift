@@ -1,7 +1,7 @@
 import ClusterCore
 import Foundation
 
-/// How far the local database has come.
+/// The LSN and GTID position that the local database has applied.
 package struct AppliedPosition: Hashable, Sendable {
     package var lsn: LSN
     package var position: GTIDPosition
@@ -26,7 +26,7 @@ extension StateStore {
         }
     }
 
-    /// Not durably: the database's own position is the truth.
+    /// Stores the applied position without fsync, because the database's own position is authoritative.
     package func save(_ applied: AppliedPosition) throws(StateStoreError) {
         try writeRelaxed { db in
             try db.run(
@@ -38,7 +38,7 @@ extension StateStore {
         }
     }
 
-    /// A value of the agent's own; nil when there is none under `key`.
+    /// Reads from the agent's key-value table; nil if `key` is absent.
     package func value(_ key: String) throws(StateStoreError) -> [UInt8]? {
         try read { db in try db.run("SELECT value FROM value WHERE key = ?", [.text(key)]).first?.first?.bytes }
     }
@@ -51,7 +51,7 @@ extension StateStore {
         try set(key, to: value.map { [UInt8](try JSONEncoder().encode($0)) }, durably: durably)
     }
 
-    /// Durable on return, unless nothing depends on it; nil removes the key.
+    /// Writes to the agent's key-value table; nil removes the key. With `durably`, the change is on disk on return.
     package func set(_ key: String, to value: [UInt8]?, durably: Bool = true) throws(StateStoreError) {
         try (durably ? write : writeRelaxed) { db in
             if let value {

@@ -4,16 +4,16 @@ import Logging
 import ReplicatedLog
 import Synchronization
 
-/// What people want to know of a node's past, in SQLite: how far its database had come, and what happened. The log does not
-/// depend on it.
+/// A node's auxiliary state in SQLite: the applied position, the event history and a key-value table. The replicated
+/// log does not depend on it.
 ///
-/// All calls block and any thread may make them. What is called durable is on disk when the call returns
-/// (`synchronous = FULL`); the rest may lose its last changes with a loss of power, but never its consistency.
+/// All calls block and are thread-safe. Durable writes are on disk on return (`synchronous = FULL`). A power cut may
+/// lose the latest other writes, but leaves the file consistent.
 package final class StateStore: Sendable {
     private let connection: Mutex<SQLite>
     package let path: String
 
-    /// Opens or creates `path`, whose directory exists.
+    /// Opens or creates the store at `path`. Its directory must exist.
     init(path: String) throws(StateStoreError) {
         self.path = path
         do {
@@ -29,17 +29,18 @@ package final class StateStore: Sendable {
         try StateStore(path: directory.state + "/state.sqlite")
     }
 
-    /// For the agent's start: a damaged file is moved aside, since no confirmed write depends on it.
+    /// Opens the store at startup. A damaged file is moved aside, since no confirmed write depends on it.
     package static func openOrReplace(in directory: DataDirectory, logger: Logger) throws -> StateStore {
         do throws(StateStoreError) {
             let store = try open(in: directory)
             try store.checkIntegrity()
             return store
         } catch {
-            // Beside a log without metadata, it is the file of an early release, which holds the term and the vote.
+            // If the log has no metadata, the store is an early release's and holds the term and the vote, so it must
+            // be kept.
             guard error.isDamage, try StoredLog.contents(of: directory.wal) == .log else { throw error }
             let path = directory.state + "/state.sqlite"
-            // The main file goes last: SQLite must not find the old write-ahead log beside a new one.
+            // The main file is moved last: SQLite must not find the old write-ahead log beside a new database file.
             for suffix in ["-wal", "-shm", ""] where FileManager.default.fileExists(atPath: path + suffix) {
                 try DurableFile.move(path + suffix, to: path + ".damaged" + suffix)
             }
@@ -57,19 +58,19 @@ package final class StateStore: Sendable {
 
     package func migrate() throws(StateStoreError) { try read { try StateSchema.migrate($0) } }
 
-    /// Nothing may be called afterwards.
+    /// Closes the store, which must not be used afterwards.
     func close() throws(StateStoreError) { try read { try $0.close() } }
 
     func read<Value: Sendable>(_ body: (SQLite) throws -> Value) throws(StateStoreError) -> Value {
         do { return try connection.withLock { try body($0) } } catch { throw StateStoreError(error, path: path) }
     }
 
-    /// One transaction, durable on return.
+    /// Runs one SQLite transaction that is durable on return.
     func write(_ body: (SQLite) throws -> Void) throws(StateStoreError) {
         try read { db in try db.transaction { try body(db) } }
     }
 
-    /// One transaction that does not wait for the disk; the next durable one makes it durable too.
+    /// Runs one SQLite transaction without fsync. The next durable transaction makes it durable too.
     func writeRelaxed(_ body: (SQLite) throws -> Void) throws(StateStoreError) {
         try read { db in
             try db.execute("PRAGMA synchronous = NORMAL")
@@ -81,7 +82,7 @@ package final class StateStore: Sendable {
 }
 
 extension SQLite.Value {
-    /// SQLite's integers are signed; the bits stay.
+    /// Stores an unsigned integer by its bit pattern, because SQLite's integers are signed.
     init(_ value: UInt64) { self = .integer(Int64(bitPattern: value)) }
 
     var unsigned: UInt64? { integer.map { UInt64(bitPattern: $0) } }

@@ -1,12 +1,11 @@
-/// What can go wrong in the state store.
 package enum StateStoreError: Error, Hashable, Sendable, CustomStringConvertible {
-    /// The file is an SQLite database of something else, or no database at all.
+    /// The file is another application's SQLite database, or no database at all.
     case notOurs(path: String)
-    /// Written by a newer version of the agent.
+    /// The file was written by a newer version of the agent.
     case newer(path: String)
-    /// SQLite failed; its result code and message.
+    /// An SQLite call failed with this result code and message.
     case sqlite(path: String, code: Int32, message: String)
-    /// What is stored makes no sense.
+    /// The stored data is invalid.
     case nonsense(path: String, what: String)
 
     package var description: String {
@@ -22,7 +21,7 @@ package enum StateStoreError: Error, Hashable, Sendable, CustomStringConvertible
         }
     }
 
-    /// Whether the content of the file is the cause.
+    /// Whether the error means that the state file is corrupt.
     var isDamage: Bool {
         switch self {
         case .notOurs, .nonsense: true
