@@ -1,13 +1,8 @@
+import CoreFoundation
 import Foundation
+import Glibc
 import Logging
 import Platform
-
-#if canImport(Glibc)
-    import CoreFoundation
-    import Glibc
-#elseif canImport(Darwin)
-    import Darwin
-#endif
 
 /// Log lines on standard error, as text or as one JSON object a line; each line is one `write`, so that lines of
 /// several threads do not mix.
@@ -33,38 +28,21 @@ package struct StandardErrorLog: LogHandler {
         var all = metadata
         if let provided = metadataProvider?.get() { all.merge(provided) { $1 } }
         if let explicit = event.metadata { all.merge(explicit) { $1 } }
-        let time = LogTime.text(of: LogTime.now())
+        let time = LogTimestamp.text(of: LogTimestamp.now())
         let line =
             switch format {
-            case .text: LogLine.text(time: time, level: event.level, message: event.message.description, metadata: all)
+            case .text:
+                LogLineFormat.text(time: time, level: event.level, message: event.message.description, metadata: all)
             case .json:
-                LogLine.json(
+                LogLineFormat.json(
                     time: time, level: event.level, label: label, message: event.message.description, metadata: all)
             }
-        StandardErrorLog.write(line)
+        try? Descriptor(STDERR_FILENO).write(Array((line + "\n").utf8))
     }
-
-    private static func write(_ line: String) {
-        var bytes = Array(line.utf8)
-        bytes.append(UInt8(ascii: "\n"))
-        bytes.withUnsafeBytes { buffer in
-            var rest = buffer[...]
-            while !rest.isEmpty {
-                let count = fwriteDescriptor(UnsafeRawBufferPointer(rebasing: rest))
-                if count < 0 && errno == EINTR { continue }
-                guard count > 0 else { return }
-                rest = rest.dropFirst(count)
-            }
-        }
-    }
-}
-
-private func fwriteDescriptor(_ bytes: UnsafeRawBufferPointer) -> Int {
-    write(STDERR_FILENO, bytes.baseAddress, bytes.count)
 }
 
 /// Formats log lines as text or JSON.
-enum LogLine {
+enum LogLineFormat {
     /// Formats a log line such as `2026-11-23T05:44:51.123Z info  a sentence key=value key="a value"`.
     static func text(time: String, level: Logger.Level, message: String, metadata: Logger.Metadata) -> String {
         var line = "\(time) \(level.rawValue.padding(toLength: 8, withPad: " ", startingAt: 0)) \(oneLine(message))"
@@ -110,20 +88,13 @@ enum LogLine {
 }
 
 /// Wall-clock time in UTC with milliseconds, ISO 8601.
-enum LogTime {
+enum LogTimestamp {
     static func now() -> Int { Int(Date().timeIntervalSince1970 * 1_000) }
 
     /// - Parameter milliseconds: The time since the Unix epoch.
     static func text(of milliseconds: Int) -> String {
-        var seconds = milliseconds / 1_000
-        var parts = tm()
-        gmtime_r(&seconds, &parts)
-        func padded(_ number: some BinaryInteger, _ width: Int) -> String {
-            let digits = String(number)
-            return String(repeating: "0", count: max(0, width - digits.count)) + digits
-        }
-        let day = "\(padded(parts.tm_year + 1900, 4))-\(padded(parts.tm_mon + 1, 2))-\(padded(parts.tm_mday, 2))"
-        let clock = "\(padded(parts.tm_hour, 2)):\(padded(parts.tm_min, 2)):\(padded(parts.tm_sec, 2))"
-        return "\(day)T\(clock).\(padded(milliseconds % 1_000, 3))Z"
+        // The fraction is formatted separately, because a `Date` cannot hold most milliseconds exactly.
+        let seconds = Date(timeIntervalSince1970: Double(milliseconds / 1_000)).formatted(.iso8601)
+        return "\(seconds.dropLast()).\(String(1_000 + milliseconds % 1_000).dropFirst())Z"
     }
 }

@@ -20,7 +20,7 @@ import Testing
         case .path: ("/a/b", .text("/a/b"))
         case .address: ("db9:99", .text("db9:99"))
         case .integer(let range): ("\(range.lowerBound)", .integer(range.lowerBound))
-        case .boolean: setting.fallback == .boolean(true) ? ("off", .boolean(false)) : ("1", .boolean(true))
+        case .boolean: setting.defaultValue == .boolean(true) ? ("off", .boolean(false)) : ("1", .boolean(true))
         case .choice(let choices): (try #require(choices.last), .text(try #require(choices.last)))
         case .texts: ("a=1, b=2", .list(["a=1", "b=2"]))
         case .addresses: ("a:1,b:2", .list(["a:1", "b:2"]))

@@ -27,7 +27,7 @@ import Testing
         configuration.given = ["node.id"]
         let minimal = try ConfigurationReader.read(text: ConfigurationReaderTests.minimal)
         #expect(configuration == minimal)
-        let withDefaults = Setting.all.filter { $0.fallback != nil }.map(\.key)
+        let withDefaults = Setting.all.filter { $0.defaultValue != nil }.map(\.key)
         #expect(given.isSuperset(of: withDefaults))
     }
 
@@ -59,8 +59,10 @@ import Testing
         #expect(Setting.byKey.count == Setting.all.count)
         for setting in Setting.all {
             #expect(setting.doc.hasSuffix("."), "\(setting.key)")
-            if let fallback = setting.fallback { #expect(setting.accepts(fallback), "\(setting.key)") }
-            if setting.fallback == nil, setting.kind != .secret { #expect(!setting.example.isEmpty, "\(setting.key)") }
+            if let fallback = setting.defaultValue { #expect(setting.accepts(fallback), "\(setting.key)") }
+            if setting.defaultValue == nil, setting.kind != .secret {
+                #expect(!setting.example.isEmpty, "\(setting.key)")
+            }
         }
     }
 
@@ -68,14 +70,14 @@ import Testing
         ("bind_adress", "bind_address"), ("hertbeat_interval_ms", "heartbeat_interval_ms"), ("prot", "port"),
     ])
     func theNearestKeyIsFound(slip: String, key: String) {
-        #expect(NearestKey.of(slip, in: Setting.all.map(\.name)) == key)
+        #expect(SpellingSuggestion.of(slip, in: Setting.all.map(\.name)) == key)
     }
 
     @Test func distancesCountChanges() {
-        #expect(NearestKey.distance("", "abc") == 3)
-        #expect(NearestKey.distance("abc", "abc") == 0)
-        #expect(NearestKey.distance("abcd", "acbd") == 1)
-        #expect(NearestKey.distance("kitten", "sitting") == 3)
-        #expect(NearestKey.of("completely different", in: ["port"]) == nil)
+        #expect(SpellingSuggestion.distance("", "abc") == 3)
+        #expect(SpellingSuggestion.distance("abc", "abc") == 0)
+        #expect(SpellingSuggestion.distance("abcd", "acbd") == 1)
+        #expect(SpellingSuggestion.distance("kitten", "sitting") == 3)
+        #expect(SpellingSuggestion.of("completely different", in: ["port"]) == nil)
     }
 }

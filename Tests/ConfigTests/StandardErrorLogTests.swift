@@ -6,19 +6,19 @@ import Testing
 
 @Suite struct StandardErrorLogTests {
     @Test func aTextLineShowsTimeLevelMessageAndMetadata() {
-        let line = LogLine.text(
+        let line = LogLineFormat.text(
             time: "2026-11-23T05:44:51.123Z", level: .info, message: "hello",
             metadata: ["b": "two words", "a": "1", "c": "say \"x\""])
         #expect(line == "2026-11-23T05:44:51.123Z info     hello a=1 b=\"two words\" c=\"say \\\"x\\\"\"")
     }
 
     @Test func aMessageCannotBeginALineOfItsOwn() {
-        let line = LogLine.text(time: "T", level: .error, message: "a\nT critical b", metadata: ["k": "x\r\ny"])
+        let line = LogLineFormat.text(time: "T", level: .error, message: "a\nT critical b", metadata: ["k": "x\r\ny"])
         #expect(!line.contains("\n") && !line.contains("\r"))
     }
 
     @Test func aJSONLineIsAnObject() throws {
-        let line = LogLine.json(
+        let line = LogLineFormat.json(
             time: "T", level: .warning, label: "w", message: "a \"b\"\n\u{1}",
             metadata: [
                 "n": .stringConvertible(7), "list": .array(["x"]), "level": "mine", "d": .dictionary(["k": "v"]),
@@ -31,7 +31,7 @@ import Testing
     }
 
     @Test func timesAreISO8601WithMilliseconds() {
-        #expect(LogTime.text(of: 0) == "1970-01-01T00:00:00.000Z")
-        #expect(LogTime.text(of: 1_795_412_691_123) == "2026-11-23T05:44:51.123Z")
+        #expect(LogTimestamp.text(of: 0) == "1970-01-01T00:00:00.000Z")
+        #expect(LogTimestamp.text(of: 1_795_412_691_123) == "2026-11-23T05:44:51.123Z")
     }
 }

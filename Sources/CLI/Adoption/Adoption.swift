@@ -17,13 +17,13 @@ struct Adoption {
     private var configuration: Configuration
     /// The OS user that will run the agent; nil for the current user.
     private let owner: String?
-    private let agent: AgentService?
+    private let agent: AgentSystemdService?
 
     private var paths: ServerPaths { ServerPaths(dataDirectory: configuration.node.dataDirectory) }
 
     /// - Parameter values: The new configuration. The server's addresses, socket and schema are put into it.
     init(_ server: ExistingServer, values: inout [String: SettingValue], file: String, owner: String?) throws {
-        (self.server, self.owner, agent) = (server, owner, AgentService(reading: file))
+        (self.server, self.owner, agent) = (server, owner, AgentSystemdService(reading: file))
         let (address, schemas) = (server.address, try server.schemas())
         values["database.host"] = .text(address.hosts[0])
         if address.hosts.count > 1 { values["database.extra_hosts"] = .list(Array(address.hosts.dropFirst())) }
@@ -58,7 +58,7 @@ struct Adoption {
                         + "them in its option file, restart it, and run this command again")
             }
         }
-        throw CommandFailure("this is in the way:\n" + obstacles.map { "- \($0)" }.joined(separator: "\n"))
+        throw CommandFailure("the server cannot be adopted:\n" + obstacles.map { "- \($0)" }.joined(separator: "\n"))
     }
 
     /// Reports the agent's ports that are in use. Skipped without the systemd service, since the administrator can then
@@ -105,16 +105,16 @@ struct Adoption {
         }
         var directory: DataDirectory? = try DataDirectory.open(paths.dataDirectory)
         try comparison.options.copyFiles(to: paths)
-        try server.writeOutMemory()
+        try server.flushDirtyPages()
         // A terminal hangup must not kill the command while the database is down.
         for number in [SIGHUP, SIGINT, SIGPIPE] { signal(number, SIG_IGN) }
         let (held, service) = try server.stop()
-        var startedAgent: AgentService?
+        var startedAgent: AgentSystemdService?
         do {
             try moveData(holding: held)
             _ = try KeyRing(configuration).logKey()
             let real = try TrialServer(configuration: configuration, owner: owner).onAdoptedData()
-            for line in comparison.surprises(in: real) { print("warning: on the real data, \(line)") }
+            for line in comparison.unexpectedDifferences(in: real) { print("warning: on the real data, \(line)") }
             for path in [paths.dataDirectory, paths.data] { try DurableFile.syncFileSystem(of: path) }
             // Release the data directory's lock, which the agent needs.
             _ = directory.take()
@@ -174,7 +174,7 @@ struct Adoption {
     /// Rolls back a failed adoption and restarts the old server.
     ///
     /// - Returns: The outcome, as a message for the administrator.
-    private func undo(_ service: SystemService?, _ agent: AgentService?, _ before: FileStatus) -> String {
+    private func undo(_ service: SystemdService?, _ agent: AgentSystemdService?, _ before: FileStatus) -> String {
         let files = FileManager.default
         let oldOwner = "\(before.user):\(before.group)"
         do {
@@ -191,9 +191,9 @@ struct Adoption {
                 for name in ["master.info", "relay-log.info"] {
                     try DurableFile.remove(server.dataDirectory + "/" + name)
                 }
-                try SocketDirectory(of: configuration.database.socket)?.giveBack(to: "\(before.user)")
+                try SocketDirectory(of: configuration.database.socket)?.restoreOwner(to: "\(before.user)")
             }
-            for name in ["/wal", "/state", AdoptedOptions.filesFolder] {
+            for name in ["/wal", "/state", AdoptedServerOptions.filesFolder] {
                 try DurableFile.remove(paths.dataDirectory + name)
             }
             let aside = paths.dataDirectory + "/binlogs-before"
@@ -218,13 +218,7 @@ struct Adoption {
     private func isLink(_ path: String) -> Bool { FileStatus(path, followingLinks: false)?.type == S_IFLNK }
 
     private var isOnSameDisk: Bool {
-        func device(_ path: String) -> dev_t? {
-            var existing = URL(fileURLWithPath: path)
-            while !FileManager.default.fileExists(atPath: existing.path), existing.path != "/" {
-                existing.deleteLastPathComponent()
-            }
-            return FileStatus(existing.path)?.device
-        }
+        func device(_ path: String) -> dev_t? { FileStatus(FileManager.default.nearestExistingPath(to: path))?.device }
         // A mount point cannot be moved.
         let parent = URL(fileURLWithPath: server.dataDirectory).deletingLastPathComponent().path
         return device(server.dataDirectory) == device(paths.dataDirectory)

@@ -6,7 +6,7 @@ import MariaDBServer
 struct AdoptionComparison {
     private let server: ExistingServer
     private let configuration: Configuration
-    private(set) var options: AdoptedOptions
+    private(set) var options: AdoptedServerOptions
     private var trial: ServerProfile
 
     private var paths: ServerPaths { ServerPaths(dataDirectory: configuration.node.dataDirectory) }
@@ -16,14 +16,14 @@ struct AdoptionComparison {
         self.configuration = configuration
         let runner = TrialServer(configuration: configuration, owner: owner)
         let plugins = Set(try server.installedPlugins().map(\.library)).sorted()
-        options = try AdoptedOptions(server)
+        options = try AdoptedServerOptions(server)
         trial = try runner.onEmptyDatabase(options, plugins: plugins)
 
         // Each round pins variables that were never tried, so the loop ends.
         var tried = options.pinned
         while true {
             var added = Set(
-                differing(in: trial).keys.filter { VariableOwner($0) == .administrator && options.isOption($0) })
+                differing(in: trial).keys.filter { ServerVariableOwner($0) == .administrator && options.isOption($0) })
             added.subtract(tried)
             guard !added.isEmpty else { break }
             options.pinned.formUnion(added)
@@ -32,7 +32,7 @@ struct AdoptionComparison {
             {
                 options.pinned.subtract(added)
                 let refused = added.filter {
-                    failure.description.replacing("-", with: "_").contains(AdoptedOptions.optionName(of: $0))
+                    failure.description.replacing("-", with: "_").contains(AdoptedServerOptions.optionName(of: $0))
                 }
                 if !refused.isEmpty { added = refused }
             }
@@ -43,7 +43,7 @@ struct AdoptionComparison {
     /// The variables that differ from the running server's, with the values that they will have on the leader.
     private func differing(in new: ServerProfile) -> [String: String] {
         var changed: [String: String] = [:]
-        for name in server.profile.variables.keys where VariableOwner(name) != .layout {
+        for name in server.profile.variables.keys where ServerVariableOwner(name) != .layout {
             guard !TrialServer.replacedPrefixes.contains(where: name.hasPrefix) else { continue }
             let value = new.variables[name].map { DatabaseRules.correction(of: name, $0) ?? $0 } ?? "unknown"
             if value != options.value(of: name, for: paths) { changed[name] = value }
@@ -51,8 +51,8 @@ struct AdoptionComparison {
         return changed
     }
 
-    private func describe(_ changed: [String: String], of owners: VariableOwner...) -> [String] {
-        changed.filter { owners.contains(VariableOwner($0.key)) }.sorted(by: <).map { name, value in
+    private func describe(_ changed: [String: String], of owners: ServerVariableOwner...) -> [String] {
+        changed.filter { owners.contains(ServerVariableOwner($0.key)) }.sorted(by: <).map { name, value in
             guard !name.contains(/filekey|token|_auth$|_password$/) else { return "\(name) changes" }
             let values = [server.profile.variables[name] ?? "", value].map { $0.isEmpty ? "empty" : $0 }
             return "\(name): \(values[0]) becomes \(values[1])"
@@ -82,7 +82,7 @@ struct AdoptionComparison {
     }
 
     /// The variables that differ on the real data, although they matched in the trial on an empty database.
-    func surprises(in real: ServerProfile) -> [String] {
+    func unexpectedDifferences(in real: ServerProfile) -> [String] {
         let announced = differing(in: trial)
         return describe(differing(in: real).filter { announced[$0.key] == nil }, of: .administrator)
     }

@@ -39,9 +39,8 @@ struct ExistingServer {
                     continue
                 }
                 let pidFile = URL(fileURLWithPath: row[1] ?? "", relativeTo: URL(fileURLWithPath: directory + "/")).path
-                guard let text = FileManager.default.contents(atPath: pidFile),
-                    let pid = pid_t(
-                        String(decoding: text, as: UTF8.self).trimmingCharacters(in: .whitespacesAndNewlines)),
+                guard let text = FileManager.default.text(atPath: pidFile),
+                    let pid = pid_t(text.trimmingCharacters(in: .whitespacesAndNewlines)),
                     let version = ServerVersion(row[2] ?? "")
                 else { throw SQLError(kind: .client, message: "its process cannot be found by \(pidFile)") }
                 let profile = try ServerProfile(session, pid: pid)
@@ -180,49 +179,42 @@ struct ExistingServer {
     // MARK: Stopping and restarting the server
 
     /// Flushes InnoDB's dirty pages while clients continue, so that the shutdown takes a second instead of a minute.
-    func writeOutMemory() throws {
+    func flushDirtyPages() throws {
         try session.query("SET GLOBAL innodb_max_dirty_pages_pct = 0")
-        let deadline = ContinuousClock.now + .seconds(120)
-        while ContinuousClock.now < deadline {
+        _ = try blockingWait(upTo: .seconds(120), pollingEvery: .milliseconds(200)) {
             let dirty = try session.query("SHOW GLOBAL STATUS LIKE 'Innodb_buffer_pool_pages_dirty'").rows.first?[1]
-            if Int(dirty ?? "0") ?? 0 < 2_000 { return }
-            usleep(200_000)
+            return Int(dirty ?? "0") ?? 0 < 2_000
         }
     }
 
     /// Shuts the server down cleanly, and disables its systemd service.
     /// - Returns: The server's final GTID state, and the service that was disabled.
-    func stop() throws -> (held: GTIDState, service: SystemService?) {
+    func stop() throws -> (held: GTIDState, service: SystemdService?) {
         let binlog = try session.query("SELECT @@log_bin_basename").scalar
         var held = GTIDState(try DatabaseProbe.observe(session).slavePosition.gtids)
         let service = try Self.service(of: pid)
         do {
             if let service {
-                try service.switchOff()
+                try service.disable()
             } else {
-                do throws(SQLError) { try session.query("SHUTDOWN") } catch {
-                    // The server may exit before it answers SHUTDOWN.
-                }
+                // The server may exit before it answers SHUTDOWN.
+                _ = try? session.query("SHUTDOWN")
             }
-            let deadline = ContinuousClock.now + .seconds(600)
-            while isRunning {
-                guard ContinuousClock.now < deadline else {
-                    throw CommandFailure("the server (process \(pid)) has not ended within 10 minutes")
-                }
-                usleep(10_000)
+            guard blockingWait(upTo: .seconds(600), pollingEvery: .milliseconds(10), until: { !isRunning }) else {
+                throw CommandFailure("the server (process \(pid)) has not exited within 10 minutes")
             }
         } catch {
             var advice = "Nothing was moved"
             if let service {
-                do { try service.switchOn() } catch {
+                do { try service.enable() } catch {
                     advice += ". Switch its service on again: systemctl enable --now \(service.name)"
                 }
             }
             throw CommandFailure("cannot stop the server: \(error). \(advice)")
         }
         // A clean shutdown writes the final GTID state to the binlog's `.state` file.
-        if let binlog, let text = FileManager.default.contents(atPath: binlog + ".state") {
-            let gtids = String(decoding: text, as: UTF8.self).split(separator: "\n").joined(separator: ",")
+        if let binlog, let text = FileManager.default.text(atPath: binlog + ".state") {
+            let gtids = text.split(separator: "\n").joined(separator: ",")
             if let state = GTIDState(gtids) { held.advance(to: state) }
         }
         return (held, service)
@@ -234,22 +226,31 @@ struct ExistingServer {
     }
 
     /// Restarts the server the way it was originally started, and waits until it accepts connections.
-    func restart(_ service: SystemService?, as user: uid_t) throws {
-        if let service { return try service.switchOn() }
+    func restart(_ service: SystemdService?, as user: uid_t) throws {
+        if let service { return try service.enable() }
         let command =
             ["/usr/bin/env"] + context + ["setsid", try ServerProgram.require("mariadbd")] + arguments.dropFirst()
         _ = try ChildProcess.spawn(command + (geteuid() == 0 ? ["--user=\(user)"] : []), log: "/dev/null")
-        let deadline = ContinuousClock.now + .seconds(120)
-        while (try? SQLSession(session.configuration)) == nil {
-            guard ContinuousClock.now < deadline else { throw CommandFailure("it does not answer at \(socket)") }
-            usleep(100_000)
-        }
+        let isUp = blockingWait(upTo: .seconds(120)) { (try? SQLSession(session.configuration)) != nil }
+        guard isUp else { throw CommandFailure("it does not answer at \(socket)") }
     }
 
-    private static func service(of pid: pid_t) throws -> SystemService? {
+    private static func service(of pid: pid_t) throws -> SystemdService? {
         guard FileManager.default.fileExists(atPath: "/run/systemd/system") else { return nil }
         // systemd reports a MainPID of 0 for a service that does not exist.
-        return try ["mariadb", "mysql", "mysqld"].first { try SystemService.property("MainPID", of: $0) == "\(pid)" }
-            .map { try SystemService(name: $0) }
+        return try ["mariadb", "mysql", "mysqld"].first { try SystemdService.property("MainPID", of: $0) == "\(pid)" }
+            .map { try SystemdService(name: $0) }
     }
+}
+
+/// Blocks the thread until `condition` holds. Returns false if it still does not hold after `timeout`.
+private func blockingWait(
+    upTo timeout: Duration, pollingEvery interval: Duration = .milliseconds(100), until condition: () throws -> Bool
+) rethrows -> Bool {
+    let deadline = ContinuousClock.now + timeout
+    while try !condition() {
+        guard .now < deadline else { return false }
+        Thread.sleep(forTimeInterval: interval / .seconds(1))
+    }
+    return true
 }

@@ -26,7 +26,7 @@ struct TrialServer {
     /// Runs on a new, empty database, while the existing server is still up.
     ///
     /// - Parameter plugins: The libraries that the real data would load.
-    func onEmptyDatabase(_ adopted: AdoptedOptions, plugins: [String]) throws -> ServerProfile {
+    func onEmptyDatabase(_ adopted: AdoptedServerOptions, plugins: [String]) throws -> ServerProfile {
         let (real, folder) = (configuration.node.dataDirectory, configuration.node.dataDirectory + ".trial")
         let paths = ServerPaths(dataDirectory: folder)
         var options = try options(paths)
@@ -111,8 +111,7 @@ struct TrialServer {
     }
 
     private static func errors(in log: String) -> String? {
-        let lines = String(decoding: FileManager.default.contents(atPath: log) ?? Data(), as: UTF8.self).split(
-            separator: "\n")
+        let lines = FileManager.default.text(atPath: log)?.split(separator: "\n") ?? []
         let errors = lines.compactMap { line in line.firstRange(of: "[ERROR] ").map { line[$0.upperBound...] } }
         return errors.isEmpty ? nil : errors.prefix(3).joined(separator: "; ")
     }

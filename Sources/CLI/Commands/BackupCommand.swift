@@ -11,24 +11,24 @@ import Platform
 struct BackupCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "backup", abstract: "Make, list, check and delete backups.",
-        discussion: "Set backup.destination on all members first. They then make backups by themselves.",
-        subcommands: [Now.self, List.self, Check.self, Delete.self])
+        discussion: "Set backup.destination on all members first. They then make backups automatically.",
+        subcommands: [BackUpNow.self, List.self, TestRestore.self, Delete.self])
 
-    struct Now: AsyncParsableCommand {
-        static let configuration = CommandConfiguration(commandName: "now", abstract: "Copy the data now.")
+    struct BackUpNow: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(commandName: "now", abstract: "Make a full backup now.")
 
         @OptionGroup var options: ConfigurationOptions
-        @Flag(help: "Print the backups' status as JSON in the end, and nothing else.") var json = false
+        @Flag(help: "Print the backups' status as JSON when done, and nothing else.") var json = false
 
         func run() async throws {
             let api = try LocalAPI(options.load())
-            let before = try api.decode(BackupStatus.self, from: try await api.send(.post, "/backup"))
-            if !json { print("\(before.member) makes the backup; it goes on if you interrupt this command") }
+            let before: BackupStatus = try await api.call(.post, "/backup")
+            if !json { print("\(before.member) makes the backup; it continues if you interrupt this command") }
             let asked = ContinuousClock.now
             var hasBegun = false
             while true {
                 try await Task.sleep(for: .milliseconds(500))
-                let status = try api.decode(NodeStatus.self, from: try await api.send(.get, "/status")).backup
+                let status = try await api.status().backup
                 if let status, let copy = status.lastCopy, copy != before.lastCopy {
                     if json { return try status.printAsJSON() }
                     return print("\(copy) is complete")
@@ -58,7 +58,7 @@ struct BackupCommand: AsyncParsableCommand {
 
         @OptionGroup var options: ConfigurationOptions
         @OptionGroup var versions: BucketVersionOptions
-        @Flag(help: "One JSON object a line.") var json = false
+        @Flag(help: "Print one JSON object per line.") var json = false
 
         func run() throws {
             let catalog = try options.load().openBackups(versionsUntil: versions.cutoff())
@@ -67,12 +67,14 @@ struct BackupCommand: AsyncParsableCommand {
             defer {
                 for (id, reason) in inventory.unusable.sorted(by: <) {
                     let text = "The backup \(id) cannot be restored: \(reason)"
-                    json ? FileHandle.standardError.write(Data((text + "\n").utf8)) : print(text)
+                    json ? printError(text) : print(text)
                 }
             }
             let usable = intervals.flatMap { interval in interval.chain.copies.map { ($0.id, interval) } }
             if json {
-                for copy in copies { try ListedBackup(copy, usable.first { $0.0 == copy.id }?.1).printAsJSON() }
+                for copy in copies {
+                    try ListedBackup(copy, usable.first { $0.0 == copy.id }?.1).printAsJSON(keys: .convertToSnakeCase)
+                }
                 return
             }
             if copies.isEmpty, inventory.unreadable.isEmpty {
@@ -99,12 +101,6 @@ struct BackupCommand: AsyncParsableCommand {
         var until: String?
         var dataBytes, storedBytes: UInt64
 
-        enum CodingKeys: String, CodingKey {
-            case id, since, until, version, node
-            case dataBytes = "data_bytes"
-            case storedBytes = "stored_bytes"
-        }
-
         init(_ copy: BackupRecord, _ interval: RestorableInterval?) {
             until = interval?.until.formatted(.iso8601)
             (id, since, version, node) = (copy.id, copy.since, copy.version, copy.node)
@@ -116,8 +112,8 @@ struct BackupCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(commandName: "delete", abstract: "Delete a backup.")
 
         @OptionGroup var options: ConfigurationOptions
-        @Argument(help: "Its ID, as `wolfscale backup list` shows it.") var id: String
-        @Flag(help: "Even the last one.") var yes = false
+        @Argument(help: "The backup's ID, as `wolfscale backup list` shows it.") var id: String
+        @Flag(help: "Allow deleting the last backup.") var yes = false
         @Flag(help: "Print what was deleted as JSON.") var json = false
 
         func run() throws {
@@ -127,9 +123,9 @@ struct BackupCommand: AsyncParsableCommand {
         }
     }
 
-    struct Check: AsyncParsableCommand {
+    struct TestRestore: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            commandName: "check", abstract: "Restore the newest backup into a scratch server, and look at its tables.",
+            commandName: "check", abstract: "Restore the newest backup into a scratch server, and check its tables.",
             discussion: "Needs as much free space as the database takes. Everything is removed afterwards.")
 
         @OptionGroup var options: ConfigurationOptions

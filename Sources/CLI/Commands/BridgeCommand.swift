@@ -1,6 +1,10 @@
 import APIModel
 import ArgumentParser
+import ClusterCore
+import Config
 import Foundation
+import Galera
+import Platform
 
 struct BridgeCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
@@ -12,14 +16,12 @@ struct BridgeCommand: AsyncParsableCommand {
             commandName: "conflict", abstract: "Show the row at which this site's applier stopped.",
             discussion: "It prints row data, which logs and `wolfscale status` redact, so it needs the admin role.")
 
-        @OptionGroup var options: ConfigurationOptions
-        @Flag(help: "Print the API's JSON as it is.") var json = false
+        @OptionGroup var options: RequestOptions
 
         func run() async throws {
-            let api = try LocalAPI(options.load())
-            let body = try await api.send(.get, "/bridge/conflict", timeout: .seconds(60))
-            if json { return body.printAsIs() }
-            print(OrphanText.render(try api.decode(BridgeConflict.self, from: body)))
+            try await options.show(.get, "/bridge/conflict", timeout: .seconds(60)) {
+                OrphanFormatter.render($0 as BridgeConflict)
+            }
         }
     }
 
@@ -30,19 +32,129 @@ struct BridgeCommand: AsyncParsableCommand {
                 "The agent checks the site's transactions again. If none is missing or extra, replication continues."
         )
 
-        @OptionGroup var options: ConfigurationOptions
+        @OptionGroup var options: RequestOptions
         @Flag(help: "Keep the transactions that only this site has. They are never sent to the other site.")
         var acceptOrphans = false
-        @Flag(help: "Print the API's JSON as it is.") var json = false
+
+        func run() async throws {
+            try await options.show(
+                .post, "/bridge/retry", body: BridgeRetryRequest(acceptOrphans: acceptOrphans ? true : nil),
+                timeout: .seconds(acceptOrphans ? 3_600 : 30)
+            ) { (result: BridgeRetry) in
+                "the site was \(result.before); it tries again now, see `wolfscale status`"
+            }
+        }
+    }
+
+    struct Prepare: ParsableCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "prepare", abstract: "Make a running Galera cluster ready for a bridge.",
+            discussion: """
+                Creates the agent's account on all nodes, and sets what can be set while they run. Prints an option file for them. Can be \
+                repeated.
+                """)
+
+        @OptionGroup var options: ConfigurationOptions
+        @Option(help: "1 at one site, 2 at the other: the GTID domain of the cluster, if it has none yet.")
+        var number: UInt32 = 1
+        @Option(help: "An administrator's account on the Galera nodes.") var admin = "root"
+        @Option(help: "A file with that account's password; asked for if not given.") var adminPasswordFile: String?
+        @Option(help: "Write the option file here instead of printing it.") var output: String?
+
+        func validate() throws {
+            guard (1...1_000).contains(number) else { throw ValidationError("--number must be from 1 to 1000") }
+        }
+
+        func run() throws {
+            let configuration = try options.load()
+            guard !configuration.galera.endpoints.isEmpty else {
+                throw CommandFailure(
+                    "\(configuration.file ?? "the configuration") has no [[galera.endpoint]]; list the nodes of this site"
+                )
+            }
+            try makePassword(configuration)
+            let administrator = try SQLLogin(user: admin, password: adminPassword(), encryptedAs: configuration)
+            let preparation = SitePreparation(
+                configuration: configuration, administrator: administrator, number: number, say: printError)
+            let outcome = try preparation.run()
+            if let output {
+                try DurableFile.write(outcome.optionFile, to: output, mode: 0o644)
+                printError("wrote \(output)")
+            } else {
+                print(outcome.optionFile, terminator: "")
+            }
+            if outcome.restarts.isEmpty {
+                printError("the cluster is ready. Copy the option file to all nodes, for their next restart")
+            } else {
+                printError(
+                    "copy the option file to all nodes, and restart these, one after the other: "
+                        + outcome.restarts.joined(separator: ", ")
+                        + ". Then run this command again, and copy the file once more")
+            }
+        }
+
+        private func adminPassword() throws -> String {
+            if let path = adminPasswordFile {
+                return try String(contentsOfFile: path, encoding: .utf8).trimmingCharacters(in: .newlines)
+            }
+            guard isatty(STDIN_FILENO) == 1 else { return readLine() ?? "" }
+            return getpass("Password of \(admin) on the Galera nodes: ").map { String(cString: $0) } ?? ""
+        }
+
+        /// Generates a random password for the agent's account, if its password file does not exist.
+        private func makePassword(_ configuration: Configuration) throws {
+            guard let path = configuration.database.passwordFile, !FileManager.default.fileExists(atPath: path) else {
+                return
+            }
+            let password = (0..<24).map { _ in UInt8.random(in: 0...255) }.hex
+            try DurableFile.write(password + "\n", to: path, mode: 0o600, replacing: false)
+            DurableFile.giveToOwnerOfFolder(path)
+            printError("wrote \(path), the password of the agent's account")
+        }
+    }
+
+    struct Reload: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "reload", abstract: "Replace this site's data by a copy of the other site's.",
+            discussion: """
+                Run it at the site that needs the copy. Writes continue at the other site. Orphaned transactions are exported first. \
+                Interrupting this command does not stop the copy.
+                """)
+
+        @OptionGroup var options: ConfigurationOptions
+        @Flag(help: "Only check whether the reload is possible.") var dryRun = false
+        @Flag(help: "Do not wait until the copy is complete.") var noWait = false
+        @Flag(help: "Do not ask for confirmation.") var yes = false
+        @Flag(help: "Print the result as JSON, and nothing else.") var json = false
 
         func run() async throws {
             let api = try LocalAPI(options.load())
-            let body = try await api.send(
-                .post, "/bridge/retry", body: BridgeRetryRequest(acceptOrphans: acceptOrphans ? true : nil),
-                timeout: .seconds(acceptOrphans ? 3_600 : 30))
-            if json { return body.printAsIs() }
-            let result = try api.decode(BridgeRetry.self, from: body)
-            print("the site was \(result.before); it tries again now, see `wolfscale status`")
+            try await api.send(.post, "/bridge/reload", body: SiteReloadRequest(dryRun: true))
+            if dryRun { return print("this site can be loaded") }
+            if !yes { try Confirmation.ask("All databases of this site will be replaced by those of the other site.") }
+            let body = try await api.send(.post, "/bridge/reload")
+            if noWait { return json ? body.printAsIs() : print("the copy has begun; see `wolfscale status`") }
+            try await follow(api)
+        }
+
+        private func follow(_ api: LocalAPI) async throws {
+            var progress = ProgressPrinter(isQuiet: json)
+            while true {
+                let body = try await api.send(.get, "/bridge/reload")
+                let status = try api.decode(SiteReloadStatus.self, from: body)
+                switch status.state {
+                case .none: throw CommandFailure("the agent was restarted; see `wolfscale status`")
+                case .failed: throw CommandFailure(status.failure ?? "the copy failed; see the agent's log")
+                case .finished:
+                    if json { return body.printAsIs() }
+                    for item in status.leftOut { print("not taken over: \(item)") }
+                    if let orphans = status.orphans { print("the writes that only this site had are in \(orphans)") }
+                    return print("this site has the other site's data, and follows it")
+                case .running:
+                    progress.show(status.description + (status.failure.map { " (tried again: \($0))" } ?? ""))
+                }
+                try await Task.sleep(for: .seconds(1))
+            }
         }
     }
 }

@@ -1,4 +1,4 @@
-import Agent
+import AccessControl
 import ArgumentParser
 import ClusterCore
 import Config
@@ -8,7 +8,7 @@ import WANLink
 
 struct CertShowCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "show", abstract: "Show the certificates that are here, and when they end.",
+        commandName: "show", abstract: "Show this host's certificates, and when they expire.",
         discussion: "Exits with 1 when the agent could not use them.")
 
     @OptionGroup var options: ConfigurationOptions
@@ -17,13 +17,7 @@ struct CertShowCommand: ParsableCommand {
     func run() throws {
         let configuration = try options.load()
         let report = CertificateReport(configuration)
-        if json {
-            let encoder = JSONEncoder()
-            encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes]
-            print(String(decoding: try encoder.encode(report), as: UTF8.self))
-        } else {
-            print(report.render())
-        }
+        if json { try report.printAsJSON(pretty: true, keys: .convertToSnakeCase) } else { print(report.render()) }
         if report.problem != nil { throw ExitCode.failure }
     }
 }
@@ -46,29 +40,17 @@ struct CertificateReport: Encodable {
         /// The certificate's SHA-256 fingerprint.
         var fingerprint: String
 
-        enum CodingKeys: String, CodingKey {
-            case kind, file, name, subject, issuer, serial, fingerprint
-            case alternativeNames = "alternative_names"
-            case notBefore = "not_before"
-            case notAfter = "not_after"
-            case daysLeft = "days_left"
-        }
     }
 
     var certificates: [Entry] = []
     /// Whether this machine can issue certificates.
-    var hasAuthorityKey: Bool
+    var hasCAKey: Bool
     /// Why the agent cannot use the certificates; nil if it can.
     var problem: String?
 
-    enum CodingKeys: String, CodingKey {
-        case certificates, problem
-        case hasAuthorityKey = "has_ca_key"
-    }
-
     init(_ configuration: Configuration, now: Date = Date()) {
         let files = configuration.tlsFiles
-        hasAuthorityKey = FileManager.default.fileExists(atPath: files.caKey)
+        hasCAKey = FileManager.default.fileExists(atPath: files.caKey)
         let paths = [
             ("authority", files.ca), ("node", files.certificate), ("api", configuration.api.tlsCertificate),
             ("proxy", configuration.proxy.tlsCertificate), ("relay", configuration.relay.tlsCertificate),
@@ -103,7 +85,7 @@ struct CertificateReport: Encodable {
             ])
         }
         var lines = certificates.isEmpty ? [] : [table.render()]
-        lines.append(hasAuthorityKey ? "the CA's key is on this machine" : "the CA's key is not on this machine")
+        lines.append(hasCAKey ? "the CA's key is on this machine" : "the CA's key is not on this machine")
         if let problem { lines.append("problem: \(problem)") }
         return lines.joined(separator: "\n")
     }

@@ -7,7 +7,7 @@ struct ImportCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "import", abstract: "Move the data of a running MariaDB server, or Galera node, into the cluster.",
         discussion: """
-            `start` copies the data and then follows the source, while its clients go on. `finish` compares the rows, closes the source \
+            `start` copies the data and then follows the source, while its clients continue. `finish` compares the rows, closes the source \
             for writes, and takes over its last transaction; that takes seconds. Then connect the clients to the cluster.
             """,
         subcommands: [Start.self, Status.self, Finish.self, Abort.self])
@@ -27,7 +27,7 @@ struct ImportCommand: AsyncParsableCommand {
         @Option(help: ArgumentHelp("Import only these databases, separated by commas.", valueName: "a,b"))
         var databases: String?
         @Flag(help: "Encrypt the connections to the source.") var tls = false
-        @Flag(help: "Print the import's status as JSON in the end, and nothing else.") var json = false
+        @Flag(help: "Print the import's status as JSON when done, and nothing else.") var json = false
 
         func run() async throws {
             let api = try LocalAPI(options.load())
@@ -41,8 +41,8 @@ struct ImportCommand: AsyncParsableCommand {
             let request = ImportRequest(
                 .start, from: from, user: user, password: password?.trimmingCharacters(in: .newlines), usesTLS: tls,
                 databases: names)
-            _ = try await ImportCommand.ask(request, api, timeout: .seconds(60))
-            if !json { print("the import has begun; it goes on if you interrupt this command") }
+            try await api.send(.post, ImportCommand.path, body: request, timeout: .seconds(60))
+            if !json { print("the import has begun; it continues if you interrupt this command") }
             let status = try await ImportCommand.follow(api, silently: json) {
                 $0.phase == .following && $0.behindSeconds == nil
             }
@@ -53,14 +53,14 @@ struct ImportCommand: AsyncParsableCommand {
     }
 
     struct Status: AsyncParsableCommand {
-        static let configuration = CommandConfiguration(commandName: "status", abstract: "Show how far the import is.")
+        static let configuration = CommandConfiguration(commandName: "status", abstract: "Show the import's progress.")
 
         @OptionGroup var options: ConfigurationOptions
-        @Flag(help: "Print the API's JSON as it is.") var json = false
+        @Flag(help: "Print the API's JSON response.") var json = false
 
         func run() async throws {
             let api = try LocalAPI(options.load())
-            let body = try await api.send(.get, "/cluster/import", timeout: .seconds(20))
+            let body = try await api.send(.get, ImportCommand.path, timeout: .seconds(20))
             if json { return body.printAsIs() }
             let status = try api.decode(ImportStatus.self, from: body)
             guard status.phase != .none else { return print("there is no import") }
@@ -77,22 +77,23 @@ struct ImportCommand: AsyncParsableCommand {
 
     struct Finish: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            commandName: "finish", abstract: "Close the source for writes, and take over its last transaction.",
+            commandName: "finish", abstract: "Make the source read-only, and import its last transaction.",
             discussion: """
-                The rows are compared first, while clients go on. If they differ, or the last transactions take too long, the source goes \
-                on as before.
+                The rows are compared first, while clients continue. If they differ, or the last transactions take too long, the source \
+                stays writable.
                 """)
 
         @OptionGroup var options: ConfigurationOptions
         @Flag(help: "Do not compare the rows first.") var skipComparison = false
-        @Flag(help: "Do not ask.") var yes = false
-        @Flag(help: "Print the import's status as JSON in the end, and nothing else.") var json = false
+        @Flag(help: "Do not ask for confirmation.") var yes = false
+        @Flag(help: "Print the import's status as JSON when done, and nothing else.") var json = false
 
         func run() async throws {
             let api = try LocalAPI(options.load())
             let status = try await ImportCommand.status(api)
             if !yes { try Confirmation.ask("\(status.from ?? "The source") will take no more writes.") }
-            _ = try await ImportCommand.ask(ImportRequest(.finish, skipComparison: skipComparison), api)
+            let request = ImportRequest(.finish, skipComparison: skipComparison)
+            try await api.send(.post, ImportCommand.path, body: request, timeout: .seconds(20))
             let end = try await ImportCommand.follow(api, failing: true, silently: json) { $0.phase == .finished }
             if json { return try end.printAsJSON() }
             for note in end.notes { print(note) }
@@ -110,7 +111,7 @@ struct ImportCommand: AsyncParsableCommand {
 
         @OptionGroup var options: ConfigurationOptions
         @Flag(help: "Keep the databases that were copied.") var keepData = false
-        @Flag(help: "Do not ask.") var yes = false
+        @Flag(help: "Do not ask for confirmation.") var yes = false
         @Flag(help: "Print the API's JSON.") var json = false
 
         func run() async throws {
@@ -119,8 +120,8 @@ struct ImportCommand: AsyncParsableCommand {
                 try Confirmation.ask(
                     "This deletes the imported databases from the cluster. The source keeps its data.")
             }
-            let status = try await ImportCommand.ask(
-                ImportRequest(.abort, keepData: keepData), api, timeout: .seconds(60))
+            let status: ImportStatus = try await api.call(
+                .post, ImportCommand.path, body: ImportRequest(.abort, keepData: keepData), timeout: .seconds(60))
             if json { return try status.printAsJSON() }
             for note in status.notes { print(note) }
             print("the import is over")
@@ -129,37 +130,29 @@ struct ImportCommand: AsyncParsableCommand {
 
     // MARK: API requests
 
-    private static func ask(
-        _ request: ImportRequest, _ api: LocalAPI, timeout: Duration = .seconds(20)
-    ) async throws -> ImportStatus {
-        try api.decode(
-            ImportStatus.self, from: try await api.send(.post, "/cluster/import", body: request, timeout: timeout))
-    }
+    private static let path = "/cluster/import"
 
     private static func status(_ api: LocalAPI) async throws -> ImportStatus {
-        try api.decode(ImportStatus.self, from: try await api.send(.get, "/cluster/import", timeout: .seconds(20)))
+        try await api.call(.get, path, timeout: .seconds(20))
     }
 
     /// Polls the import's status and prints its progress until `isDone`.
     private static func follow(
         _ api: LocalAPI, failing: Bool = false, silently: Bool, until isDone: (ImportStatus) -> Bool
     ) async throws -> ImportStatus {
-        var said = ""
+        var progress = ProgressPrinter(isQuiet: silently)
         while true {
             try await Task.sleep(for: .milliseconds(500))
             let status: ImportStatus
             do { status = try await self.status(api) } catch {
                 // Keep polling after an error, because the leader may be changing.
-                if !silently, said != "\(error)" { print("waiting: \(error)") }
-                said = "\(error)"
+                progress.show("waiting: \(error)")
                 continue
             }
             if isDone(status) { return status }
             if status.phase == .none { throw CommandFailure("somebody has aborted the import") }
             if failing, status.isFinishing != true, let failure = status.failure { throw CommandFailure(failure) }
-            let text = status.failure.map { "problem: \($0)" } ?? status.description
-            if !silently, text != said { print(text) }
-            said = text
+            progress.show(status.failure.map { "problem: \($0)" } ?? status.description)
         }
     }
 }

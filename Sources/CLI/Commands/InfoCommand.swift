@@ -6,7 +6,7 @@ import WANLink
 
 struct InfoCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "info", abstract: "Show the configuration that this node runs with, secrets excepted.")
+        commandName: "info", abstract: "Show the configuration that this node runs with, without secrets.")
 
     @OptionGroup var options: ConfigurationOptions
     @Flag(help: "Print it as JSON.") var json = false

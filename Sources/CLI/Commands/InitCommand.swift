@@ -43,16 +43,14 @@ struct InitCommand: ParsableCommand {
         let server = try adopt.map { try ExistingServer(on: $0, socket: socket) }
         if dryRun, server == nil { throw CommandFailure("--dry-run needs --adopt DIRECTORY") }
         let nodeId = nodeId ?? String(ProcessInfo.processInfo.hostName.prefix { $0 != "." })
-        if !force, !dryRun {
-            guard !FileManager.default.fileExists(atPath: output) else {
-                throw CommandFailure("\(output) exists; --force overwrites it, --output writes elsewhere")
-            }
+        if !force, !dryRun, FileManager.default.fileExists(atPath: output) {
+            throw CommandFailure("\(output) exists; --force overwrites it, --output writes elsewhere")
         }
         var values: [String: SettingValue] = [
             "node.id": .text(nodeId), "node.bind_address": .text("0.0.0.0:7654"),
             "node.data_dir": .text(dataDir.map { absolute($0.path) } ?? "/var/lib/wolfscale/\(nodeId)"),
             "database.host": .text("localhost"), "database.port": .integer(3306), "database.user": .text("wolfscale"),
-            "database.password": .text(try Self.randomText()), "database.database": .text("myapp"),
+            "database.password": .text(Self.randomText()), "database.database": .text("myapp"),
             "cluster.peers": .list([]), "api.bind_address": .text("0.0.0.0:8080"),
             "api.token_file": .text(URL(fileURLWithPath: tokenPath).lastPathComponent),
             "proxy.bind_address": .text("0.0.0.0:8007"),
@@ -83,7 +81,7 @@ struct InitCommand: ParsableCommand {
         if FileManager.default.fileExists(atPath: token) {
             print("kept \(token), the HTTP API's token")
         } else {
-            try DurableFile.write(try Self.randomText() + "\n", to: token, mode: 0o600, replacing: false)
+            try DurableFile.write(Self.randomText() + "\n", to: token, mode: 0o600, replacing: false)
             print("wrote \(token), the HTTP API's token; members of one cluster need no common one")
         }
         for path in [output, token] { DurableFile.giveToOwnerOfFolder(path) }
@@ -124,9 +122,8 @@ struct InitCommand: ParsableCommand {
     private func absolute(_ path: String) -> String { URL(fileURLWithPath: path).standardizedFileURL.path }
 
     /// 192 random bits as 32 letters and digits.
-    private static func randomText() throws -> String {
-        var generator = SystemRandomNumberGenerator()
-        let letters = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_")
-        return String((0..<32).map { _ in letters[Int(generator.next() % 64)] })
+    private static func randomText() -> String {
+        let letters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
+        return String((0..<32).compactMap { _ in letters.randomElement() })
     }
 }

@@ -15,10 +15,10 @@ struct KeysCommand: AsyncParsableCommand {
             """)
 
     @OptionGroup var options: ConfigurationOptions
-    @Flag(help: "One JSON object a line.") var json = false
+    @Flag(help: "Print one JSON object per line.") var json = false
 
     /// The usage of one encryption key, or the data that is stored unencrypted.
-    private struct Row: Encodable {
+    private struct KeyUsageRow: Encodable {
         enum State: String, Encodable { case active, pending, needed, unused, missing, unencrypted }
 
         var id: String?
@@ -28,12 +28,6 @@ struct KeysCommand: AsyncParsableCommand {
         var logSegments: Int
         var backups: [String]
         var backupObjects: Int
-
-        enum CodingKeys: String, CodingKey {
-            case id, state, location, encrypts, backups
-            case logSegments = "log_segments"
-            case backupObjects = "backup_objects"
-        }
 
         var uses: [String] {
             var uses = encrypts.map { $0 == "log" ? "new log entries" : "new backups" }
@@ -47,7 +41,7 @@ struct KeysCommand: AsyncParsableCommand {
     func run() async throws {
         let rows = try await Self.rows(options.load())
         if json {
-            for row in rows { try row.printAsJSON() }
+            for row in rows { try row.printAsJSON(keys: .convertToSnakeCase) }
         } else {
             var table = TextTable(["KEY", "STATE", "FILE", "NEEDED FOR"])
             for row in rows {
@@ -59,7 +53,7 @@ struct KeysCommand: AsyncParsableCommand {
         if rows.contains(where: { $0.state == .missing }) { throw ExitCode.failure }
     }
 
-    private static func rows(_ configuration: Configuration) async throws -> [Row] {
+    private static func rows(_ configuration: Configuration) async throws -> [KeyUsageRow] {
         let ring = KeyRing(configuration)
         if let problem = ring.problems.values.first { throw problem }
         guard AgentLock.holder(dataDirectory: configuration.node.dataDirectory) != .unreadable else {
@@ -74,7 +68,7 @@ struct KeysCommand: AsyncParsableCommand {
         return (ring.entries.filter { !$0.isLegacy }.map(\.key.id) + stored).compactMap { id in
             guard seen.insert(id).inserted else { return nil }
             let (entry, usage) = (ring.entries.first { $0.key.id == id }, backups[id])
-            var row = Row(
+            var row = KeyUsageRow(
                 id: id?.description, state: .unused, location: entry?.location,
                 encrypts: (id == logKey ? ["log"] : [])
                     + (catalog?.clusterID != nil && id == catalog?.currentKey ? ["backups"] : []),

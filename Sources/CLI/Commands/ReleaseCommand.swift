@@ -20,7 +20,7 @@ struct ReleaseCommand: ParsableCommand {
     @Option(help: ArgumentHelp("Where the server's data goes; it must be empty.", valueName: "directory"))
     var to = "/var/lib/mysql"
     @Option(help: "The OS user that will run the server.") var owner = "mysql"
-    @Flag(help: "Go on even if the database has not applied everything in this node's log.") var force = false
+    @Flag(help: "Continue even if the database has not applied everything in this node's log.") var force = false
 
     func run() throws {
         let configuration = try options.load()
@@ -34,18 +34,17 @@ struct ReleaseCommand: ParsableCommand {
             throw CommandFailure("\(paths.data) holds no database")
         }
         // Hold the data directory's lock, so that no agent starts meanwhile.
-        let directory: DataDirectory
-        do { directory = try DataDirectory.open(paths.dataDirectory) } catch { throw CommandFailure("\(error)") }
+        let directory = try DataDirectory.open(paths.dataDirectory)
         defer { withExtendedLifetime(directory) {} }
         guard !ServerProcess.isRunning(pidFile: paths.pidFile, marker: paths.marker) else {
             throw CommandFailure(
-                "the database still runs: start the agent and stop it in order (SIGTERM), then try again")
+                "the database still runs: start the agent and stop it cleanly (SIGTERM), then try again")
         }
         if !force { try requireEverythingApplied(directory, configuration) }
         try forgetReplication(paths.data)
-        let serverFiles = paths.dataDirectory + AdoptedOptions.filesFolder
+        let serverFiles = paths.dataDirectory + AdoptedServerOptions.filesFolder
         try copyFiles(from: serverFiles, to: paths.data)
-        if geteuid() == 0 { try SocketDirectory(of: configuration.database.socket)?.giveBack(to: owner) }
+        if geteuid() == 0 { try SocketDirectory(of: configuration.database.socket)?.restoreOwner(to: owner) }
         try move(paths.data)
         print("the data is in \(to). Put these lines under [mariadb] in the server's option file, and start it:")
         for option in configuration.database.serverOptions where option != "event_scheduler=OFF" {

@@ -11,7 +11,7 @@ import Synchronization
 
 struct RestoreCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "restore", abstract: "Bring back tables, or a whole cluster, from a backup.",
+        commandName: "restore", abstract: "Restore tables, or a whole cluster, from a backup.",
         discussion: """
             With --table or --schema, the tables come into the running cluster as they were, beside the present ones. Existing data is \
             never overwritten.
@@ -28,7 +28,7 @@ struct RestoreCommand: AsyncParsableCommand {
     var from: PathArgument?
     @Option(
         help: ArgumentHelp(
-            "The moment to return to, as 14:05 (today), \"2026-12-17 14:05\" or 2026-12-17T14:05:00Z; the latest if not given.",
+            "The point in time to restore, such as 14:05 (today), \"2026-12-17 14:05\" or 2026-12-17T14:05:00Z; the latest if not given.",
             valueName: "time"))
     var to: String?
     @Option(help: ArgumentHelp("The last transaction to restore, as 0-1-42.", valueName: "gtid"))
@@ -71,10 +71,14 @@ struct RestoreCommand: AsyncParsableCommand {
         do {
             point = try RestorePoint.find(target, in: catalog)
             let moment = point.time.map { ", written at \(Moment.show($0))" } ?? ""
-            if !isSilent { say("restoring the copy \(point.copy.id) and the log to entry \(point.end)\(moment)") }
+            if !isSilent {
+                printUnbuffered("restoring the copy \(point.copy.id) and the log to entry \(point.end)\(moment)")
+            }
             let logger = Logger(label: "wolfscale")
-            try Restore(catalog: catalog, configuration: configuration, logger: logger) { if !isSilent { say($0) } }
-                .run(to: point, runsEvents: !inspect)
+            try Restore(catalog: catalog, configuration: configuration, logger: logger) {
+                if !isSilent { printUnbuffered($0) }
+            }
+            .run(to: point, runsEvents: !inspect)
         } catch let error as CommandFailure { throw error } catch {
             throw CommandFailure("nothing was restored: \(error)")
         }
@@ -86,11 +90,11 @@ struct RestoreCommand: AsyncParsableCommand {
             return print("restored to \(configuration.node.dataDirectory); now start the agent: wolfscale start")
         }
         let paths = ServerPaths(dataDirectory: configuration.node.dataDirectory)
-        say("applying the log")
+        printUnbuffered("applying the log")
         let ready = Task {
             let session = try await RestoredServer(paths: paths).whenComplete()
             session.close()
-            say("everything is there. Ask the server: mariadb -S \(paths.socket)\nCtrl-C ends it")
+            printUnbuffered("everything is there. Ask the server: mariadb -S \(paths.socket)\nCtrl-C ends it")
         }
         defer { ready.cancel() }
         try await runAgent(configuration: configuration, mode: .resume, stopsOnHangup: true)
@@ -103,12 +107,9 @@ struct RestoreCommand: AsyncParsableCommand {
         let hasWarned = Atomic(false)
         catalog.onPlainObject {
             guard !hasWarned.exchange(true, ordering: .relaxed) else { return }
-            let text = "warning: the destination has unencrypted backups, whose origin the key cannot confirm\n"
-            FileHandle.standardError.write(Data(text.utf8))
+            printError("warning: the destination has unencrypted backups, whose origin the key cannot confirm")
         }
         return catalog
     }
 
-    /// At once, also where the output is not a terminal.
-    private func say(_ text: String) { FileHandle.standardOutput.write(Data((text + "\n").utf8)) }
 }

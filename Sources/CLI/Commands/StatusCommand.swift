@@ -1,5 +1,4 @@
 import APIModel
-import Agent
 import ArgumentParser
 import ClusterCore
 import Foundation
@@ -8,37 +7,36 @@ import Replication
 
 struct StatusCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "status", abstract: "Show how this node and the cluster are doing.",
+        commandName: "status", abstract: "Show the status of this node and the cluster.",
         discussion: "Exits with 1 when no agent answers.")
 
     @OptionGroup var options: ConfigurationOptions
-    @Flag(help: "Print the API's JSON as it is.") var json = false
+    @Flag(help: "Print the API's JSON response.") var json = false
     @Flag(help: "Refresh every second, until you press Ctrl-C.") var watch = false
 
     private static let clear = "\u{1B}[H\u{1B}[2J"
 
     func run() async throws {
         let api = try LocalAPI(options.load())
-        print(try await look(api))
+        print(try await render(api))
         while watch {
             try await Task.sleep(for: .seconds(1))
             do throws(CommandFailure) {
-                let text = try await look(api)
+                let text = try await render(api)
                 // Clear the screen only once the new status is complete.
                 print((json ? "" : Self.clear) + text)
             } catch {
                 // Keep watching after an error, because the agent may be restarting.
-                let text = json ? error.description : Self.clear + error.description
-                FileHandle.standardError.write(Data((text + "\n").utf8))
+                printError((json ? "" : Self.clear) + error.description)
             }
         }
     }
 
-    private func look(_ api: LocalAPI) async throws(CommandFailure) -> String {
+    private func render(_ api: LocalAPI) async throws(CommandFailure) -> String {
         let body = try await api.send(.get, "/status")
         if json { return String(decoding: body, as: UTF8.self) }
         let status = try api.decode(NodeStatus.self, from: body)
-        let cluster = try api.decode(ClusterStatus.self, from: try await api.send(.get, "/cluster"))
+        let cluster = try await api.cluster()
         var parts = [StatusReport.render(status)]
         if let bridge = status.bridge {
             parts.append(
@@ -122,14 +120,10 @@ enum StatusReport {
     }
 
     private static func lag(_ lag: NodeStatus.Lag) -> String {
-        let seconds = lag.seconds.map { ", " + Self.text(seconds: $0) } ?? ""
+        let seconds = lag.seconds.map { ", \(BridgeReport.tenths($0)) s" } ?? ""
         return lag.entries == 0 ? "none" : "\(lag.entries) \(lag.entries == 1 ? "entry" : "entries")\(seconds)"
     }
 
-    private static func text(seconds: Double) -> String {
-        let tenths = Int((min(max(seconds, 0), 1e9) * 10).rounded())
-        return "\(tenths / 10).\(tenths % 10) s"
-    }
 }
 
 /// Formats the links to other members for the terminal.
@@ -163,5 +157,67 @@ enum LinksReport {
         case ..<(10 << 30): "\(bytes >> 20) MB"
         default: "\(bytes >> 30) GB"
         }
+    }
+}
+
+/// Formats both sites of a bridge for `wolfscale status`: Galera nodes, replica channel, capture and link.
+enum BridgeReport {
+    /// - Parameter unapplied: How many log entries the local Galera cluster has not applied.
+    static func render(_ bridge: BridgeStatus, unapplied: UInt64) -> String {
+        var table = TextTable(
+            ["SITE", "NODE", "ENDPOINT", "WSREP", "VERDICT", "USE", "READ ONLY", "QUEUE", "PROBE"],
+            rightAligned: [7, 8])
+        for site in bridge.sites {
+            for node in site.nodes {
+                table.add([
+                    site.site.isEmpty ? site.member : site.site, node.name.isEmpty ? "-" : node.name, node.endpoint,
+                    node.wsrepState.isEmpty ? "-" : node.wsrepState, node.verdict, node.inUse ? use(site) : "",
+                    node.readOnly ? "yes" : "no", "\(node.receiveQueue)",
+                    node.roundTripMS.map { "\(tenths($0)) ms" } ?? "-",
+                ])
+            }
+        }
+        var lines = [table.render()]
+        for (index, site) in bridge.sites.enumerated() {
+            // The local site comes first. The lag of other sites is shown with their links.
+            lines += self.lines(site, unapplied: index == 0 ? unapplied : nil)
+        }
+        for link in bridge.links {
+            let trip = link.roundTripMS.map { ", round trip \(tenths($0)) ms" } ?? ""
+            let behind = link.behind.map { $0 == 0 ? ", has all" : ", \($0) entries behind" } ?? ""
+            lines.append("link to \(link.member): \(link.connected ? "up" : "down")\(trip)\(behind)")
+        }
+        return lines.joined(separator: "\n")
+    }
+
+    private static func use(_ site: BridgeSiteStatus) -> String { site.capture != nil ? "source" : "target" }
+
+    private static func lines(_ site: BridgeSiteStatus, unapplied: UInt64?) -> [String] {
+        let name = site.site.isEmpty ? site.member : site.site
+        var lines = ["site \(name): \(site.state)" + (site.trouble.map { ": \($0)" } ?? "")]
+        if let used = site.nodes.first(where: \.inUse), let choice = site.choice {
+            lines.append("  uses \(used.name.isEmpty ? used.endpoint : used.name): \(choice)")
+        }
+        if let capture = site.capture {
+            let from = capture.endpoint.map { "from \($0)" } ?? "not attached"
+            lines.append(
+                "  capture \(from), at \(capture.gtid.isEmpty ? "the beginning" : capture.gtid)"
+                    + (capture.paused ? ", paused" : "")
+                    + (capture.errant > 0 ? ", \(capture.errant) errant transactions not shipped" : ""))
+        }
+        if let channel = site.channel {
+            let behind = channel.secondsBehind.map { ", \($0) s behind" } ?? ""
+            let error = channel.error.map { ", \($0)" } ?? ""
+            let left = unapplied.map { $0 == 0 ? ", all applied" : ", \($0) entries to apply" } ?? ""
+            lines.append(
+                "  channel on \(channel.endpoint), \(channel.running ? "running" : "not running")\(left)\(behind)\(error)"
+            )
+        }
+        return lines
+    }
+
+    static func tenths(_ value: Double) -> String {
+        let tenths = Int((min(max(value, 0), 1e9) * 10).rounded())
+        return "\(tenths / 10).\(tenths % 10)"
     }
 }

@@ -13,9 +13,9 @@ struct SwitchoverCommand: AsyncParsableCommand {
     @Option(help: "Instead: the site whose hosts vote and lead from now on; the others stand by.") var site: String?
     @Flag(help: "Take over although transactions may be lost. For a Galera bridge.") var force =
         false
-    @Flag(help: "With --force: do not ask.") var yes = false
-    @Flag(help: "Only say whether it could be done, and if not, why.") var dryRun = false
-    @Flag(help: "Print the API's JSON as it is.") var json = false
+    @Flag(help: "With --force: do not ask for confirmation.") var yes = false
+    @Flag(help: "Only check whether the switchover is possible.") var dryRun = false
+    @Flag(help: "Print the API's JSON response.") var json = false
 
     func validate() throws {
         if to != nil, site != nil {
@@ -28,9 +28,8 @@ struct SwitchoverCommand: AsyncParsableCommand {
         if force, !dryRun {
             // Do a dry run first, so that the user is not asked to confirm a switchover that would be refused.
             let trial = SwitchoverRequest(to: to, site: site, force: true, dryRun: true)
-            let answer = try await api.send(.post, "/cluster/switchover", body: trial)
-            let risk = try api.decode(SwitchoverResult.self, from: answer).risk ?? "The other site may lose writes."
-            FileHandle.standardError.write(Data((risk + "\n\n").utf8))
+            let preview: SwitchoverResult = try await api.call(.post, "/cluster/switchover", body: trial)
+            printError((preview.risk ?? "The other site may lose writes.") + "\n")
             if !yes { try Confirmation.ask("The other site may lose writes.") }
         }
         let request = SwitchoverRequest(to: to, site: site, force: force ? true : nil, dryRun: dryRun ? true : nil)
@@ -45,14 +44,11 @@ struct SwitchoverCommand: AsyncParsableCommand {
     /// Requests the switchover. If the answer to a site switchover is lost, polls for its outcome: it is recorded in
     /// the log, so the next leader completes it.
     private func move(_ request: SwitchoverRequest, _ api: LocalAPI) async throws -> Data {
-        func cluster() async throws -> ClusterStatus {
-            try api.decode(ClusterStatus.self, from: try await api.send(.get, "/cluster"))
-        }
         do {
             return try await api.send(.post, "/cluster/switchover", body: request, timeout: .seconds(90))
         } catch {
             guard error.isOutcomeUnknown, site != nil, !dryRun else { throw error }
-            guard var now = try? await cluster() else {
+            guard var now = try? await api.cluster() else {
                 throw CommandFailure("\(error). The move may still complete: run `wolfscale status` on another host")
             }
             guard now.bridge != true else { throw error }
@@ -64,7 +60,7 @@ struct SwitchoverCommand: AsyncParsableCommand {
                     return try JSONEncoder().encode(SwitchoverResult(leaderID: leader.id, term: now.term))
                 }
                 try await Task.sleep(for: .milliseconds(200))
-                now = try await cluster()
+                now = try await api.cluster()
             }
             throw error
         }

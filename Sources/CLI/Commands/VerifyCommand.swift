@@ -1,30 +1,27 @@
 import APIModel
 import ArgumentParser
-import Dispatch
 import Foundation
 import Glibc
 import Platform
-import Synchronization
 
 struct VerifyCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "verify",
         abstract: "Check that all members hold the same rows, accounts and definitions, while clients write.",
-        discussion: "Exits with 1 when members differ, or the comparison was given up. Ctrl-C stops the comparison.")
+        discussion: "Exits with 1 when members differ, or the comparison failed. Ctrl-C stops the comparison.")
 
     @OptionGroup var options: ConfigurationOptions
     @Option(help: ArgumentHelp("Only this table.", valueName: "schema.table")) var table: String?
     @Flag(help: "Give members that differ the leader's accounts and routines, and rebuild them for all else.")
     var repair = false
-    @Flag(help: "Print the API's JSON as it is.") var json = false
+    @Flag(help: "Print the API's JSON response.") var json = false
 
     func run() async throws {
         let api = try LocalAPI(options.load())
-        let before = try api.decode(
-            VerificationStatus.self,
-            from: try await api.send(
-                .post, "/cluster/verify", body: VerificationRequest(table: table, repair: repair)))
-        let interruptions = Interruptions()
+        let request = VerificationRequest(table: table, repair: repair)
+        let before: VerificationStatus = try await api.call(.post, "/cluster/verify", body: request)
+        let interruptions = AsyncStream<Void>.makeStream()
+        SignalTrap.install([SIGINT, SIGTERM, SIGHUP]) { interruptions.continuation.yield() }
         let status = try await withThrowingTaskGroup(of: VerificationStatus?.self) { group in
             group.addTask { try await follow(api, from: before) }
             group.addTask {
@@ -34,29 +31,22 @@ struct VerifyCommand: AsyncParsableCommand {
             defer { group.cancelAll() }
             return try await group.next() ?? nil
         }
-        if let status {
-            let node = try api.decode(NodeStatus.self, from: try await api.send(.get, "/status"))
-            return try finish(status, ofBridge: node.bridge != nil)
-        }
-        do { _ = try await api.send(.delete, "/cluster/verify") } catch {
-            throw CommandFailure("the comparison goes on, because the leader does not stop it: \(error)")
+        if let status { return try finish(status, ofBridge: await api.status().bridge != nil) }
+        do { try await api.send(.delete, "/cluster/verify") } catch {
+            throw CommandFailure("the comparison continues, because the leader does not stop it: \(error)")
         }
         throw CommandFailure("the comparison was stopped")
     }
 
     private func follow(_ api: LocalAPI, from before: VerificationStatus) async throws -> VerificationStatus {
-        var said = ""
+        var progress = ProgressPrinter(isQuiet: json)
         var hasBegun = false
         while true {
             try await Task.sleep(for: .milliseconds(500))
-            guard let status = try api.decode(NodeStatus.self, from: try await api.send(.get, "/status")).verification
-            else {
-                continue
-            }
+            guard let status = try await api.status().verification else { continue }
             if let table = status.table {
                 hasBegun = true
-                if !json, !table.isEmpty, table != said { print("comparing \(table)") }
-                said = table
+                if !table.isEmpty { progress.show("comparing \(table)") }
                 continue
             }
             // The status may still be that of the previous verification.
@@ -102,25 +92,5 @@ struct VerifyCommand: AsyncParsableCommand {
     private func others(_ status: VerificationStatus) -> String {
         guard status.definitions != nil else { return "" }
         return table == nil ? ", accounts and definitions" : " and definitions"
-    }
-}
-
-/// Ctrl-C and its like, for a command that has something to put in order before it ends.
-private final class Interruptions: Sendable {
-    let stream: AsyncStream<Void>
-    private let sources = Mutex<[any DispatchSourceSignal]>([])
-
-    init() {
-        let (stream, continuation) = AsyncStream<Void>.makeStream()
-        self.stream = stream
-        sources.withLock { sources in
-            sources = [SIGINT, SIGTERM, SIGHUP].map { number in
-                signal(number, SIG_IGN)
-                let source = DispatchSource.makeSignalSource(signal: number, queue: .global())
-                source.setEventHandler { continuation.yield() }
-                source.resume()
-                return source
-            }
-        }
     }
 }

@@ -1,5 +1,6 @@
 import API
-import Agent
+import APIModel
+import AccessControl
 import Config
 import Cryptography
 import Foundation
@@ -33,18 +34,19 @@ struct LocalAPI: Sendable {
         socket =
             ProcessInfo.processInfo.environment["WOLFSCALE_API_BIND_ADDRESS"] == nil ? configuration.apiSocket : nil
         // A token that this user may not read is not an error: loopback may need none.
-        do { token = try configuration.apiToken() } catch { token = nil }
+        token = try? configuration.apiToken()
     }
 
     /// Sends a request and returns the response body. An error status throws with the agent's reason.
     ///
     /// - Parameter timeout: The default allows for an agent that stalls for some seconds on a busy host.
+    @discardableResult
     func send(
         _ method: Method, _ path: String, body: (any Encodable & Sendable)? = nil, timeout: Duration = .seconds(30)
     ) async throws(CommandFailure) -> Data {
         let bytes: ByteBuffer
         do { bytes = try body.map { ByteBuffer(bytes: try JSONEncoder().encode($0)) } ?? ByteBuffer() } catch {
-            throw CommandFailure("this cannot be asked: \(error)")
+            throw CommandFailure("cannot encode the request: \(error)")
         }
         func ask(_ place: APICaller.Place, token: String?) async throws -> Data {
             let headers = [
@@ -70,6 +72,20 @@ struct LocalAPI: Sendable {
         }
     }
 
+    /// Sends a request and decodes the response.
+    func call<Response: Decodable>(
+        _ method: Method, _ path: String, body: (any Encodable & Sendable)? = nil, timeout: Duration = .seconds(30)
+    ) async throws(CommandFailure) -> Response {
+        try decode(Response.self, from: await send(method, path, body: body, timeout: timeout))
+    }
+
+    func status() async throws(CommandFailure) -> NodeStatus { try await call(.get, "/status") }
+    func cluster() async throws(CommandFailure) -> ClusterStatus { try await call(.get, "/cluster") }
+
+    static func path(ofMember id: String) -> String {
+        "/cluster/members/" + (id.addingPercentEncoding(withAllowedCharacters: .urlPathAllowed) ?? id)
+    }
+
     func decode<Answer: Decodable>(_ type: Answer.Type, from body: Data) throws(CommandFailure) -> Answer {
         do { return try JSONDecoder().decode(type, from: body) } catch {
             throw CommandFailure("\(base) answered in a way that this version does not understand: \(error)")
@@ -80,7 +96,7 @@ struct LocalAPI: Sendable {
         switch error {
         case .untrusted:
             CommandFailure(
-                "the agent at \(base) shows a certificate that this command does not believe (\(error)); api.tls_ca names the "
+                "the agent at \(base) shows a certificate that this command does not trust (\(error)); api.tls_ca names the "
                     + "authority that signed it")
         case .unreachable:
             CommandFailure(
@@ -89,17 +105,18 @@ struct LocalAPI: Sendable {
                     + "api.bind_address says where it listens")
         case .timedOut:
             CommandFailure(
-                "the agent at \(base) did not answer in time; what was asked may still happen", isOutcomeUnknown: true)
+                "the agent at \(base) did not answer in time; the request may still take effect", isOutcomeUnknown: true
+            )
         case .lost:
             CommandFailure(
-                "the agent at \(base) gave no answer (\(error)); what was asked may still happen. See `wolfscale status`",
+                "the agent at \(base) gave no answer (\(error)); the request may still take effect. See `wolfscale status`",
                 isOutcomeUnknown: true
             )
         }
     }
 
     /// The parts of RFC 9457's problem details that people read.
-    private struct Problem: Decodable {
+    private struct ProblemDetails: Decodable {
         var title: String?
         var detail: String?
     }
@@ -107,7 +124,7 @@ struct LocalAPI: Sendable {
     private func refusal(_ status: HTTPResponseStatus, _ body: Data) -> CommandFailure {
         var reason = "\(status.code) \(status.reasonPhrase)"
         do {
-            let problem = try JSONDecoder().decode(Problem.self, from: body)
+            let problem = try JSONDecoder().decode(ProblemDetails.self, from: body)
             reason = problem.detail ?? problem.title ?? reason
         } catch {
             if body.count < 500, let text = String(data: body, encoding: .utf8), !text.isEmpty { reason += ": \(text)" }

@@ -25,19 +25,21 @@ struct UpgradePlan: Equatable, Sendable {
     }
 
     /// A member that is not active. No other host may be interrupted meanwhile.
-    struct Obstacle: Equatable, Sendable {
+    struct BlockingMember: Equatable, Sendable, Encodable {
+        enum CodingKeys: CodingKey { case member, reason }
+
         var member: String
         var reason: String
         /// Whether the agents will resolve the condition automatically.
-        var passes: Bool
+        var isTransient: Bool
     }
 
     /// The hosts in upgrade order: learners and witnesses, then followers, then the leader.
     var hosts: [Host]
-    var obstacles: [Obstacle]
+    var obstacles: [BlockingMember]
     var warnings: [String]
     /// Until when an upgrade can be undone, and how.
-    var wayBack: String
+    var rollbackAdvice: String
 
     /// The first host with pending upgrade steps; nil if all run the same releases.
     var next: Host? { hosts.first { !$0.steps.isEmpty } }
@@ -51,7 +53,7 @@ struct UpgradePlan: Equatable, Sendable {
     ]
 
     init(_ cluster: ClusterStatus) {
-        let goal = Goal(cluster.members)
+        let goal = TargetVersions(cluster.members)
         hosts = cluster.members
             .map { member in
                 let problem = Self.problem(member.software)
@@ -60,11 +62,10 @@ struct UpgradePlan: Equatable, Sendable {
                     software: member.software, steps: Self.steps(member, goal, hasProblem: problem != nil),
                     problem: problem)
             }
-            .enumerated().sorted { (Self.rank($0.element), $0.offset) < (Self.rank($1.element), $1.offset) }
-            .map(\.element)
+            .sorted { Self.rank($0) < Self.rank($1) }
         obstacles = Self.obstacles(cluster.members)
         warnings = Self.warnings(cluster.members)
-        wayBack = WayBack(hosts).description
+        rollbackAdvice = RollbackPlan.describe(hosts)
     }
 
     private static func rank(_ host: Host) -> Int {
@@ -77,7 +78,7 @@ struct UpgradePlan: Equatable, Sendable {
     // MARK: One host
 
     /// The versions to upgrade to: the newest that any member has.
-    private struct Goal {
+    private struct TargetVersions {
         var agent: ServerVersion?
         var mariadb: ServerVersion?
 
@@ -89,7 +90,7 @@ struct UpgradePlan: Equatable, Sendable {
         }
     }
 
-    private static func steps(_ member: MemberStatus, _ goal: Goal, hasProblem: Bool) -> [Step] {
+    private static func steps(_ member: MemberStatus, _ goal: TargetVersions, hasProblem: Bool) -> [Step] {
         guard let software = member.software else { return member.state == .offline ? [] : [.installAgent] }
         var steps: [Step] = []
         if let agent = ServerVersion(software.agent), let newest = goal.agent, agent < newest {
@@ -125,7 +126,7 @@ struct UpgradePlan: Equatable, Sendable {
 
     // MARK: The cluster
 
-    private static func obstacles(_ members: [MemberStatus]) -> [Obstacle] {
+    private static func obstacles(_ members: [MemberStatus]) -> [BlockingMember] {
         let voters = members.filter(\.role.votes)
         // A lagging learner does not block the upgrade, but one whose database is restarting does.
         let inactive = members.filter { $0.state != .active && ($0.role.votes || $0.state == .syncing) }
@@ -137,7 +138,7 @@ struct UpgradePlan: Equatable, Sendable {
                 reason = "it is offline; start its agent"
                 if isLast { reason += ". If one more host stopped, no majority would be left to take writes" }
             }
-            return Obstacle(member: member.id, reason: reason, passes: member.state.passes)
+            return BlockingMember(member: member.id, reason: reason, isTransient: member.state.isTransient)
         }
     }
 
@@ -163,7 +164,7 @@ extension MemberSoftware {
 
 extension MemberState {
     /// Whether a member in this state becomes active without intervention.
-    fileprivate var passes: Bool {
+    fileprivate var isTransient: Bool {
         switch self {
         case .lagging, .syncing, .joining, .rebuilding, .repairing: true
         case .active, .offline, .needsProvision, .diverged, .stalled: false
@@ -173,34 +174,30 @@ extension MemberState {
 
 /// Explains how to roll back a MariaDB upgrade. A server cannot read a newer series' files, and is never rebuilt from
 /// one, so a member of the older series must remain.
-struct WayBack: Equatable, CustomStringConvertible {
-    private(set) var description: String
-
-    init(_ hosts: [UpgradePlan.Host]) {
+enum RollbackPlan {
+    static func describe(_ hosts: [UpgradePlan.Host]) -> String {
         let running = hosts.compactMap { host in
             host.software?.runningVersion.map { (id: host.id, series: $0.series) }
         }
         guard let oldest = running.map(\.series).min(), let newest = running.map(\.series).max() else {
-            description = "No member says which MariaDB it runs."
-            return
+            return "No member says which MariaDB it runs."
         }
         if oldest < newest {
             let new = running.filter { $0.series > oldest }.map(\.id).sorted().joined(separator: ", ")
             let old = running.filter { $0.series == oldest }.map(\.id).sorted()
             let left =
                 old.count == 1 ? "\(old[0]) is the last one that does." : "\(old.joined(separator: ", ")) still do."
-            description =
+            return
                 "You can go back as long as one member runs MariaDB \(oldest). \(left) To take a host back (\(new)), install "
                 + "MariaDB \(oldest) there and run `sudo systemctl restart wolfscale`. The agent then replaces its database by a copy "
                 + "of a member with MariaDB \(oldest)."
-            return
         }
         let waiting = hosts.compactMap { $0.software?.installedVersion?.series }.filter { $0 > newest }.max()
         if let waiting {
-            description =
+            return
                 "You can go back: no database was opened by MariaDB \(waiting) yet. To go back now, install MariaDB \(newest) again."
         } else {
-            description =
+            return
                 "You can go back to another release of MariaDB \(newest): install it and run `sudo systemctl restart wolfscale`. "
                 + "There is no way back to an earlier series, except a backup that was made with it."
         }

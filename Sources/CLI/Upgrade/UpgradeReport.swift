@@ -35,11 +35,11 @@ enum UpgradeReport {
         }
         if !plan.obstacles.isEmpty {
             parts.append(
-                "Do not go on before this is over:\n"
+                "Do not continue until this is resolved:\n"
                     + plan.obstacles.map { "    \($0.member): \($0.reason)" }.joined(separator: "\n"))
         }
         if !plan.warnings.isEmpty { parts.append(plan.warnings.joined(separator: "\n")) }
-        return (parts + [plan.wayBack]).joined(separator: "\n\n")
+        return (parts + [plan.rollbackAdvice]).joined(separator: "\n\n")
     }
 
     private static func table(_ plan: UpgradePlan) -> String {
@@ -75,7 +75,7 @@ enum UpgradeReport {
 
 extension UpgradePlan {
     /// The upgrade plan as `--json` prints it.
-    struct Record: Encodable {
+    struct JSONOutput: Encodable {
         struct Host: Encodable {
             var id: String
             var leads: Bool
@@ -85,31 +85,27 @@ extension UpgradePlan {
             var commands: [String]
             var problem: String?
         }
-        struct Obstacle: Encodable {
-            var member: String
-            var reason: String
-        }
 
         var next: String?
         var hosts: [Host]
-        var obstacles: [Obstacle]
+        var obstacles: [BlockingMember]
         var warnings: [String]
-        var wayBack: String
+        var rollbackAdvice: String
 
         enum CodingKeys: String, CodingKey {
             case next, hosts, obstacles, warnings
-            case wayBack = "way_back"
+            case rollbackAdvice = "way_back"
         }
     }
 
-    var record: Record {
-        Record(
+    var record: JSONOutput {
+        JSONOutput(
             next: next?.id,
             hosts: hosts.map {
-                Record.Host(
+                JSONOutput.Host(
                     id: $0.id, leads: $0.leads, state: $0.state, software: $0.software, steps: $0.steps,
                     commands: $0.commands, problem: $0.problem)
-            }, obstacles: obstacles.map { Record.Obstacle(member: $0.member, reason: $0.reason) }, warnings: warnings,
-            wayBack: wayBack)
+            }, obstacles: obstacles, warnings: warnings,
+            rollbackAdvice: rollbackAdvice)
     }
 }

@@ -14,7 +14,7 @@ package final class StateStore: Sendable {
     package let path: String
 
     /// Opens or creates the store at `path`. Its directory must exist.
-    init(path: String) throws(StateStoreError) {
+    package init(path: String) throws(StateStoreError) {
         self.path = path
         do {
             let connection = try SQLite(path: path)
@@ -53,7 +53,7 @@ package final class StateStore: Sendable {
 
     private func checkIntegrity() throws(StateStoreError) {
         let verdict = try read { try $0.run("PRAGMA quick_check(1)").first?.first?.text ?? "" }
-        guard verdict == "ok" else { throw .nonsense(path: path, what: verdict) }
+        guard verdict == "ok" else { throw .invalidData(path: path, what: verdict) }
     }
 
     package func migrate() throws(StateStoreError) { try read { try StateSchema.migrate($0) } }
@@ -71,7 +71,7 @@ package final class StateStore: Sendable {
     }
 
     /// Runs one SQLite transaction without fsync. The next durable transaction makes it durable too.
-    func writeRelaxed(_ body: (SQLite) throws -> Void) throws(StateStoreError) {
+    func writeWithoutSync(_ body: (SQLite) throws -> Void) throws(StateStoreError) {
         try read { db in
             try db.execute("PRAGMA synchronous = NORMAL")
             let outcome = Result { try db.transaction { try body(db) } }
@@ -86,4 +86,46 @@ extension SQLite.Value {
     init(_ value: UInt64) { self = .integer(Int64(bitPattern: value)) }
 
     var unsigned: UInt64? { integer.map { UInt64(bitPattern: $0) } }
+}
+
+package enum StateStoreError: Error, Hashable, Sendable, CustomStringConvertible {
+    /// The file is another application's SQLite database, or no database at all.
+    case foreignFile(path: String)
+    /// The file was written by a newer version of the agent.
+    case newer(path: String)
+    /// An SQLite call failed with this result code and message.
+    case sqlite(path: String, code: Int32, message: String)
+    /// The stored data is invalid.
+    case invalidData(path: String, what: String)
+
+    package var description: String {
+        switch self {
+        case .foreignFile(let path): "\(path) is not this agent's state: move it away or choose another node.data_dir"
+        case .newer(let path): "\(path) was written by a newer version of the agent: install that one"
+        case .sqlite(let path, let code, let message):
+            SQLite.Failure(code: code, message: message).isDiskFull
+                ? "\(path): the file system is full (\(message)). Free or add space there and restart the agent"
+                : "\(path): SQLite says: \(message) (code \(code))"
+        case .invalidData(let path, let what):
+            "\(path): \(what). Restore the file from a backup or provision the node again"
+        }
+    }
+
+    /// Whether the error means that the state file is corrupt.
+    var isDamage: Bool {
+        switch self {
+        case .foreignFile, .invalidData: true
+        case .sqlite(_, let code, let message): SQLite.Failure(code: code, message: message).isCorruption
+        case .newer: false
+        }
+    }
+
+    init(_ error: any Error, path: String) {
+        switch error {
+        case let error as StateStoreError: self = error
+        case let error as SQLite.Failure where error.isNoDatabase: self = .foreignFile(path: path)
+        case let error as SQLite.Failure: self = .sqlite(path: path, code: error.code, message: error.message)
+        default: self = .invalidData(path: path, what: "\(error)")
+        }
+    }
 }

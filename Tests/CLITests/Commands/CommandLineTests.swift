@@ -49,7 +49,9 @@ import Testing
 
     @Test func aConfigurationThatTheUserMayNotSeeIsNotMissing() {
         let errors = ["here": ENOENT, "readable": 0, "hidden": EACCES]
-        func hidden(_ paths: String...) -> String? { ConfigurationOptions.hidden(paths) { errors[$0] ?? ENOENT } }
+        func hidden(_ paths: String...) -> String? {
+            ConfigurationOptions.firstInaccessible(paths) { errors[$0] ?? ENOENT }
+        }
         #expect(hidden("here", "hidden") == "hidden")
         #expect(hidden("readable", "hidden") == nil)
         #expect(hidden("here") == nil)

@@ -30,8 +30,8 @@ import Testing
             #expect(try String(contentsOfFile: file, encoding: .utf8).contains("\nloopback_role = \"monitor\""))
             #expect(try configuration.apiToken()?.count == 32)
             #expect(try configuration.databasePassword()?.count == 32)
-            #expect(AgentLock.mode(of: try #require(configuration.api.tokenFile)) == 0o600)
-            #expect((AgentLock.mode(of: file) ?? 0o777) & 0o027 == 0)
+            #expect(FileStatus(try #require(configuration.api.tokenFile))?.permissions == 0o600)
+            #expect((FileStatus(file)?.permissions ?? 0o777) & 0o027 == 0)
         }
     }
 

@@ -1,4 +1,6 @@
+import CoreFoundation
 import Foundation
+import Glibc
 import Probes
 import Testing
 
@@ -6,10 +8,6 @@ import Testing
 @testable import CLI
 @testable import Config
 @testable import Platform
-
-#if canImport(Glibc)
-    import Glibc
-#endif
 
 @Suite struct MachineChecksTests {
     private func configuration(_ text: String = "") throws -> Configuration {

@@ -14,7 +14,8 @@ import Testing
     init() throws { folder = try Lab.makeFolder("validate") }
     deinit { try? FileManager.default.removeItem(atPath: folder) }
 
-    private func read(_ bytes: some Sequence<UInt8>, for use: Configuration.Use = .node) throws -> Configuration {
+    private func read(_ bytes: some Sequence<UInt8>, for use: Configuration.ProcessKind = .node) throws -> Configuration
+    {
         try Data(bytes).write(to: URL(filePath: folder + "/w.toml"))
         return try ConfigurationReader.read(path: folder + "/w.toml", for: use, environment: [:])
     }
