@@ -15,11 +15,11 @@ package struct APITokenFile: Sendable {
     package init(dataDirectory: String) { folder = dataDirectory + "/api" }
 
     /// Reads the tokens. A missing file counts as an empty list.
-    package func read(now: Date = Date()) throws(AgentError) -> TokenBook {
-        guard let stamp = FileStatus(path) else { return TokenBook() }
+    package func read(now: Date = Date()) throws(AgentError) -> TokenRegistry {
+        guard let stamp = FileStatus(path) else { return TokenRegistry() }
         guard stamp.bytes <= Self.bytesMax else { throw AgentError("\(path) is larger than any list of tokens") }
         do {
-            return try TokenBook(try Data(contentsOf: URL(fileURLWithPath: path)), now: now)
+            return try TokenRegistry(try Data(contentsOf: URL(fileURLWithPath: path)), now: now)
         } catch let error as DecodingError {
             throw AgentError(
                 "\(path) is not a list of tokens (\(error)); restore a copy of another member's, or remove it")
@@ -31,8 +31,8 @@ package struct APITokenFile: Sendable {
 
     /// Lets `body` change the tokens under the file lock, and writes them back if they changed.
     package func update<Value>(
-        now: Date = Date(), _ body: (inout TokenBook) throws -> Value
-    ) throws -> (value: Value, book: TokenBook, stamp: FileStatus?) {
+        now: Date = Date(), _ body: (inout TokenRegistry) throws -> Value
+    ) throws -> (value: Value, book: TokenRegistry, stamp: FileStatus?) {
         try DurableFile.makeDirectoryInheritingOwner(folder)
         let lock = try takeLock()
         defer { close(lock) }
@@ -41,7 +41,7 @@ package struct APITokenFile: Sendable {
         let value = try body(&book)
         if book != before {
             let text = String(decoding: try book.encoded(), as: UTF8.self) + "\n"
-            try DurableFile.write(text, to: path, mode: 0o600, replacing: true)
+            try DurableFile.write(text, to: path)
             DurableFile.giveToOwnerOfFolder(path)
         }
         return (value, book, stamp)

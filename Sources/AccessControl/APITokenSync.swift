@@ -17,7 +17,7 @@ package final class APITokenSync: NodeComponent {
     private static let pollInterval = Duration.milliseconds(500)
 
     package let environment: NodeEnvironment
-    package nonisolated let directory: TokenDirectory
+    package nonisolated let directory: SharedTokenRegistry
     private let file: APITokenFile
     private let network: PeerNetwork
     private var current: TokenFileSnapshot
@@ -34,7 +34,7 @@ package final class APITokenSync: NodeComponent {
         // Stat the file before reading it, so that the next poll detects a write in between.
         let stamp = file.stamp
         current = try TokenFileSnapshot(file.read(now: environment.clock.date), stamp)
-        directory = TokenDirectory(current.book)
+        directory = SharedTokenRegistry(current.book)
     }
 
     package var fingerprint: String { current.fingerprint }
@@ -50,12 +50,12 @@ package final class APITokenSync: NodeComponent {
 
     /// The content of the token file, read and encoded off the node's event loop.
     private struct TokenFileSnapshot: Sendable {
-        var book: TokenBook
+        var book: TokenRegistry
         var stamp: FileStatus?
         var fingerprint: String
         var payload: ByteBuffer?
 
-        init(_ book: TokenBook, _ stamp: FileStatus?) throws {
+        init(_ book: TokenRegistry, _ stamp: FileStatus?) throws {
             self.book = book
             self.stamp = stamp
             fingerprint = book.fingerprint
@@ -74,7 +74,7 @@ package final class APITokenSync: NodeComponent {
     package func received(_ bytes: ByteBuffer, from peer: NodeNumber) {
         guard !isBusy else { return queued[peer] = bytes }
         run { [file, clock] in
-            let theirs = try TokenBook(Data(bytes.readableBytesView), now: clock.date)
+            let theirs = try TokenRegistry(Data(bytes.readableBytesView), now: clock.date)
             let updated = try file.update(now: clock.date) { $0.merge(theirs.records, now: clock.date) }
             return try TokenFileSnapshot(updated.book, updated.stamp)
         }

@@ -17,7 +17,7 @@ package struct EnrolmentClient {
     /// How long enrolment is retried. An agent needs a moment to notice a newly created join token.
     private static let retryPeriod = Duration.seconds(10)
     private static let retryDelay = Duration.milliseconds(500)
-    private static let requestTimeout = TimeAmount.seconds(15)
+    private static let requestTimeout = Duration.seconds(15)
 
     package init(configuration: Configuration, clock: any NodeClock, logger: Logger) {
         self.configuration = configuration
@@ -46,7 +46,7 @@ package struct EnrolmentClient {
         // The certificate is written last, because its presence marks the enrolment as complete.
         for (text, path) in [(issued.ca, files.ca), (issued.certificate, files.certificate)] {
             try DurableFile.makeDirectoryInheritingOwner(DurableFile.parent(of: path))
-            try DurableFile.write(text, to: path, mode: 0o644, replacing: true)
+            try DurableFile.write(text, to: path, mode: 0o644)
         }
         logger.notice("this node has its certificate", metadata: ["file": "\(files.certificate)"])
     }

@@ -171,11 +171,11 @@ struct CertificateRenewal: Sendable {
     /// Writes the renewed files. A new key is staged beside the old one until the certificate is written, so that a
     /// matching pair exists after a crash at any point.
     private func put(_ issued: PeerAnswer.Issued, _ key: String?, _ files: TLSFiles) throws {
-        if let key { try DurableFile.write(key, to: files.nextPrivateKey, mode: 0o600, replacing: true) }
+        if let key { try DurableFile.write(key, to: files.nextPrivateKey) }
         if try String(contentsOfFile: files.ca, encoding: .utf8) != issued.ca {
-            try DurableFile.write(issued.ca, to: files.ca, mode: 0o644, replacing: true)
+            try DurableFile.write(issued.ca, to: files.ca, mode: 0o644)
         }
-        try DurableFile.write(issued.certificate, to: files.certificate, mode: 0o644, replacing: true)
+        try DurableFile.write(issued.certificate, to: files.certificate, mode: 0o644)
         if key != nil { try files.takeNextPrivateKey() }
     }
 }

@@ -19,9 +19,9 @@ package final class NodeCredentials: NodeComponent {
     private let network: PeerNetwork
     private let removed: RemovedMembers
     private let reloader: FileReloader
-    package let apiTokens: APITokenSync
+    package nonisolated let apiTokens: APITokenSync
     /// Authenticates API requests that members forward to each other.
-    package nonisolated let passes: MemberPasses
+    package nonisolated let passes: MemberAuthenticator
 
     package init(_ environment: NodeEnvironment, network: PeerNetwork, removed: RemovedMembers, tls: ServiceTLS) throws
     {
@@ -29,7 +29,7 @@ package final class NodeCredentials: NodeComponent {
         self.removed = removed
         self.tls = tls
         self.environment = environment
-        passes = MemberPasses(own: environment.identity.number.rawValue)
+        passes = MemberAuthenticator(own: environment.identity.number.rawValue)
         certificates = MemberCertificate(environment, network: network)
         reloader = FileReloader(clock: environment.clock, logger: environment.logger)
         apiTokens = try APITokenSync(environment, network: network)

@@ -12,7 +12,7 @@ package final class SettingsComparison: NodeComponent {
     package let environment: NodeEnvironment
     private let backend: any DatabaseBackend
     /// Kept while there is no leader, when followers may still answer reads.
-    private var leaders: (digest: String, values: ResultSettings?)?
+    private var leaders: (digest: String, values: QueryResultSettings?)?
 
     package init(_ environment: NodeEnvironment, backend: any DatabaseBackend) {
         self.environment = environment
@@ -31,7 +31,7 @@ package final class SettingsComparison: NodeComponent {
     package func received(_ report: PeerReport) {
         guard report.database == .primary, let digest = report.settingsDigest else { return }
         leaders = (
-            digest, report.settings.map(ResultSettings.init) ?? (digest == leaders?.digest ? leaders?.values : nil)
+            digest, report.settings.map(QueryResultSettings.init) ?? (digest == leaders?.digest ? leaders?.values : nil)
         )
     }
 
@@ -50,7 +50,7 @@ package final class SettingsComparison: NodeComponent {
         }
         return cluster.others.compactMap { member in
             let values = cluster.recentReport(of: member.number)?.settings
-            return values.flatMap { Self.warning(member.id, ResultSettings($0).differences(from: own)) }
+            return values.flatMap { Self.warning(member.id, QueryResultSettings($0).differences(from: own)) }
         }
     }
 

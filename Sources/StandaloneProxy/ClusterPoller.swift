@@ -69,12 +69,12 @@ package final class ClusterPoller: Service {
     }
 
     /// The known members, and whether their APIs respond.
-    var members: [ProxyStatus.MemberAnswer] {
+    var members: [ProxyStatus.MemberPollResult] {
         state.withLock { state in
             state.known.sorted().map { member in
                 let failure = state.failures[member]
                 let hasAnswered = failure == nil && state.table.hasAnswered(member)
-                return ProxyStatus.MemberAnswer(
+                return ProxyStatus.MemberPollResult(
                     api: member, answers: hasAnswered, reason: hasAnswered ? nil : failure ?? "not asked yet")
             }
         }

@@ -36,7 +36,7 @@ struct RouteTable {
     private var answers: [String: MemberResponse] = [:]
     private var leader: (number: NodeNumber, term: Term, address: String)?
     private var epoch: UInt64 = 0
-    private var followsSilence = false
+    private var predecessorIsUnresponsive = false
     /// Each member's recent round trips. Their minimum estimates the network latency, without queueing and connection setup.
     private var roundTrips: [String: [Duration]] = [:]
     /// The replicas that currently serve reads.
@@ -75,14 +75,15 @@ struct RouteTable {
         if let (primary, address) = primary(fresh), let target = PeerAddress(address) {
             let isSame = leader.map { $0 == (primary.route.number, primary.route.term, address) } ?? false
             if !isSame {
-                followsSilence = answers.values.contains {
+                predecessorIsUnresponsive = answers.values.contains {
                     $0.route.number == leader?.number && now.duration(since: $0.askedAt) > ProxyView.Leader.silence
                 }
                 leader = (primary.route.number, primary.route.term, address)
                 epoch += 1
             }
             view.leader = .init(
-                address: .tcp(host: target.host, port: target.port), epoch: epoch, followsSilence: followsSilence)
+                address: .tcp(host: target.host, port: target.port), epoch: epoch,
+                predecessorIsUnresponsive: predecessorIsUnresponsive)
             view.reason = ""
             if let id = primary.route.drain { view.beginDrain(id) }
             leaderlessSince = nil

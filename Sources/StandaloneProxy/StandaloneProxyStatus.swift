@@ -1,11 +1,9 @@
 import API
 import APIModel
 import AccessControl
-import Config
 import Platform
 import Probes
 import Proxy
-import WANLink
 
 /// The health, status and metrics of a standalone proxy.
 package struct StandaloneProxyStatus: ProxyInformation {

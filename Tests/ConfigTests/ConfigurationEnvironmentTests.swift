@@ -47,9 +47,9 @@ import Testing
             ])
         #expect(
             Set(found) == [
-                "WOLFSCALE_DATABASE_PORT: the value \"many\" does not fit; wanted: an integer from 1 to 65535",
+                "WOLFSCALE_DATABASE_PORT: the value \"many\" is invalid; wanted: an integer from 1 to 65535",
                 "WOLFSCALE_NODE_IDD: there is no such key; did you mean WOLFSCALE_NODE_ID?",
-                "WOLFSCALE_WAL_FSYNC: the value \"perhaps\" does not fit; wanted: true or false",
+                "WOLFSCALE_WAL_FSYNC: the value \"perhaps\" is invalid; wanted: true or false",
             ])
     }
 }

@@ -45,7 +45,7 @@ import Testing
         ("[node]\nid = \"a\"\n", "tls = \"required\"", "for Galera bridges only"),
         (bridge, "tls = \"verify\"", "cannot verify a certificate that the agent makes"),
         (bridge, "tls = \"required\"\ntls_certificate = \"c.pem\"", "give both, or neither"),
-        (bridge, "tls_ca = \"/ca.pem\"", "relay.tls_ca is of use with"),
+        (bridge, "tls_ca = \"/ca.pem\"", "relay.tls_ca applies only with"),
     ])
     func relayTLSThatCannotWorkIsRefused(base: String, relay: String, reason: String) {
         let found = ConfigurationReaderTests.problems(base + "[relay]\n\(relay)\n")

@@ -44,16 +44,16 @@ import Testing
         for place in [0, 12, sealed.count - 1] {
             var changed = sealed
             changed[place] ^= 1
-            #expect(throws: SealingKey.Failure.self) { try key.open(changed, at: [1]) }
+            #expect(throws: SealingKey.DecryptionError.self) { try key.open(changed, at: [1]) }
         }
-        #expect(throws: SealingKey.Failure.self) { try key.open(sealed, at: [2]) }
-        #expect(throws: SealingKey.Failure.self) { try key.open(sealed.dropLast(), at: [1]) }
-        #expect(throws: SealingKey.Failure.self) { try SealingKey(Array(0..<32)).open(sealed, at: [1]) }
+        #expect(throws: SealingKey.DecryptionError.self) { try key.open(sealed, at: [2]) }
+        #expect(throws: SealingKey.DecryptionError.self) { try key.open(sealed.dropLast(), at: [1]) }
+        #expect(throws: SealingKey.DecryptionError.self) { try SealingKey(Array(0..<32)).open(sealed, at: [1]) }
     }
 
     private func authority(_ name: String) throws -> (Certificate, PrivateKey) {
         let key = PrivateKey()
-        let draft = CertificateDraft(
+        let draft = CertificateTemplate(
             organization: "Müller", commonName: name, purpose: .authority,
             notBefore: Date(timeIntervalSince1970: 1_000_000_000), notAfter: Date(timeIntervalSince1970: 3_000_000_000))
         return (try draft.signed(with: key, for: key.publicKey), key)
@@ -74,7 +74,7 @@ import Testing
             pem: SigningRequest.make(commonName: "db1", names: names, key: PrivateKey(pem: PrivateKey().pem)))
         #expect(request.isSignedWithItsKey && request.publicKey.isP256)
         #expect(request.commonName == "db1" && request.names == names)
-        let draft = CertificateDraft(
+        let draft = CertificateTemplate(
             commonName: "db1", purpose: .node(request.names), notBefore: .now, notAfter: .now.addingTimeInterval(60))
         let node = try draft.signed(with: key, for: request.publicKey, by: authority)
         #expect(node.commonName == "db1" && node.alternativeNames == names && !node.isAuthority)
@@ -90,7 +90,7 @@ import Testing
 
     @Test func damagedBytesNeverTrap() throws {
         let (authority, key) = try authority("CA")
-        let draft = CertificateDraft(
+        let draft = CertificateTemplate(
             commonName: "db1", purpose: .node([.dns("db1"), .address([10, 0, 0, 1])]), notBefore: .now, notAfter: .now)
         let node = try draft.signed(with: key, for: key.publicKey, by: authority)
         for place in node.der.indices {

@@ -48,7 +48,7 @@ import Testing
                     ).rows[0][0] != "0"
                 }
                 var view = ProxyFixture.view(leader: other, epoch: 2)
-                view.leader?.followsSilence = true
+                view.leader?.predecessorIsUnresponsive = true
                 fixture.proxy.update(view)
                 try await late.query("INSERT INTO silent VALUES (1)")
                 // From now on, the former leader would answer. The proxy may have ended that session already.

@@ -2,22 +2,64 @@ import Foundation
 import MariaDBClient
 import NIOCore
 
-/// Writes rows as JSON arrays, each value exactly.
-struct RowEncoder {
-    var bigIntegers: BigIntegers
-    var jsonColumns: QueryRequest.JSONColumns
+/// The format of a query response: one JSON document, or NDJSON.
+enum QueryFormat: Sendable {
+    /// One JSON document: `{"columns":[…],"gtid":"…","rows":[[…],…],"truncated":false}`.
+    case json
+    /// NDJSON: a line with the columns, a line per row, and a last line `{"rows":2,"truncated":false}` or
+    /// `{"error":{…}}`.
+    case lines
 
-    /// `[{"name":"id","type":"BIGINT"},…]`
+    var contentType: String {
+        switch self {
+        case .json: "application/json"
+        case .lines: "application/x-ndjson"
+        }
+    }
+
+    /// - Parameter accept: The `Accept` header. NDJSON is chosen only if the header lists it.
+    init(accept: String?) {
+        let types = (accept ?? "").split(separator: ",").map { part in
+            part.prefix { $0 != ";" }.filter { $0 != " " }.lowercased()
+        }
+        self = types.contains("application/x-ndjson") ? .lines : .json
+    }
+
+    func begin(_ columns: [SQLColumn], gtid: String, _ bytes: inout ByteBuffer) {
+        bytes.writeString("{\"columns\":")
+        RowEncoder.encode(columns, to: &bytes)
+        bytes.writeString(",\"gtid\":")
+        bytes.writeString(gtid.isEmpty ? "null" : JSONValue.string(gtid).text)
+        bytes.writeString(self == .json ? ",\"rows\":[" : "}\n")
+    }
+
+    func separate(isFirst: Bool, _ bytes: inout ByteBuffer) {
+        if self == .json, !isFirst { bytes.writeString(",") }
+    }
+
+    func endRow(_ bytes: inout ByteBuffer) {
+        if self == .lines { bytes.writeString("\n") }
+    }
+
+    func end(rows: UInt64, isTruncated: Bool, _ bytes: inout ByteBuffer) {
+        switch self {
+        case .json: bytes.writeString("],\"truncated\":\(isTruncated)}")
+        case .lines: bytes.writeString("{\"rows\":\(rows),\"truncated\":\(isTruncated)}\n")
+        }
+    }
+}
+
+/// Encodes result rows as JSON arrays, without loss of precision.
+struct RowEncoder {
+    var bigIntegers: BigIntegerEncoding
+    var jsonColumns: QueryRequest.JSONColumnEncoding
+
+    /// Encodes the column descriptions: `[{"name":"id","type":"BIGINT"},…]`.
     static func encode(_ columns: [SQLColumn], to bytes: inout ByteBuffer) {
-        let described = JSONValue.array(
-            columns.map { column in
-                .object(
-                    [
-                        JSONMember(name: "name", value: .string(column.name)),
-                        JSONMember(name: "type", value: .string(column.type)),
-                    ] + (column.isBase64 ? [JSONMember(name: "encoding", value: .string("base64"))] : []))
-            })
-        bytes.writeString(described.text)
+        let described = columns.map { column -> JSONValue in
+            ["name": .string(column.name), "type": .string(column.type), "encoding": column.isBase64 ? "base64" : nil]
+        }
+        bytes.writeString(JSONValue.array(described).text)
     }
 
     func encode(_ row: borrowing SQLBoundRow, to bytes: inout ByteBuffer) {
@@ -41,7 +83,7 @@ struct RowEncoder {
         case .bits:
             let number = row.withBytes(index) { $0.suffix(8).reduce(UInt64(0)) { $0 << 8 | UInt64($1) } }
             integer(String(number), isLong: true, to: &bytes)
-        // Swift prints the shortest digits that give the same number again.
+        // Swift prints the shortest digits that round-trip to the same floating-point value.
         case .float: bytes.writeString("\(row.float(index))")
         case .double: bytes.writeString("\(row.double(index))")
         case .decimal, .time, .text: row.withBytes(index) { RowEncoder.string($0, to: &bytes) }
@@ -54,7 +96,8 @@ struct RowEncoder {
         }
     }
 
-    /// Of a column of 64 bits every value is a string if any shall be, so that a column has one type.
+    /// In string mode, every value of a 64-bit column is quoted, even a small one, so that the column has one JSON
+    /// type.
     private func integer(_ digits: String, isLong: Bool, to bytes: inout ByteBuffer) {
         bytes.writeString(isLong && bigIntegers == .string ? "\"\(digits)\"" : digits)
     }
@@ -68,24 +111,22 @@ struct RowEncoder {
         }
     }
 
-    /// Bytes that are not UTF-8 are replaced; the server sends none in utf8mb4.
+    /// Writes a JSON string. Invalid UTF-8 is replaced, though the server sends none in utf8mb4.
     private static func string(_ source: UnsafeRawBufferPointer, to bytes: inout ByteBuffer) {
-        bytes.writeInteger(UInt8(ascii: "\""))
-        let needsCare = source.contains {
+        let needsEscaping = source.contains {
             $0 < 0x20 || $0 >= 0x80 || $0 == UInt8(ascii: "\"") || $0 == UInt8(ascii: "\\")
         }
-        if needsCare {
-            var text = ""
-            JSONValue.write(String(decoding: source, as: UTF8.self), to: &text)
-            bytes.writeString(String(text.dropFirst().dropLast()))
+        if needsEscaping {
+            bytes.writeString(JSONValue.string(String(decoding: source, as: UTF8.self)).text)
         } else {
+            bytes.writeInteger(UInt8(ascii: "\""))
             bytes.writeBytes(source)
+            bytes.writeInteger(UInt8(ascii: "\""))
         }
-        bytes.writeInteger(UInt8(ascii: "\""))
     }
 }
 
 extension SQLColumn {
-    /// Whether its values are bytes, which JSON can't hold otherwise.
+    /// Whether the column holds binary values, which are encoded as base64 in JSON.
     var isBase64: Bool { kind == .binary || kind == .geometry }
 }

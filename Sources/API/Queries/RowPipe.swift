@@ -1,40 +1,40 @@
 import Foundation
 import NIOCore
 
-/// The way of an answer from a session's thread to the task that sends it. The thread waits while `bytesMax` lie unread, so the
-/// server waits, and memory stays bounded whatever the result's size.
+/// A bounded buffer between the SQL thread that produces a query response and the task that sends it. The thread blocks
+/// while `bytesMax` are unread, which applies backpressure to the server and bounds memory for any result size.
 ///
 /// Unchecked: all state is guarded by `condition`.
 final class RowPipe: @unchecked Sendable {
-    enum End: Sendable {
+    enum QueryOutcome: Sendable {
         case complete
         case failed(Problem)
-        /// The database has not reached the wanted position in time; nothing was read.
-        case behind
+        /// The database did not reach the required GTID position in time, so the query was not run.
+        case replicaBehind
     }
 
-    struct Piece: Sendable {
+    struct Chunk: Sendable {
         var bytes: ByteBuffer
-        /// With the last piece.
-        var end: End?
+        /// How the query ended. Set only on the last chunk.
+        var end: QueryOutcome?
     }
 
     private let condition = NSCondition()
     private let bytesMax: Int
-    private var pieces: [ByteBuffer] = []
+    private var chunks: [ByteBuffer] = []
     private var bytesUnread = 0
-    private var end: End?
+    private var end: QueryOutcome?
     private var reader: CheckedContinuation<Void, Never>?
     private var isAbandoned = false
-    /// The connection on which the query runs.
+    /// MariaDB's ID of the connection on which the query runs, for KILL QUERY.
     private var connection: UInt?
 
     init(bytesMax: Int = 256 << 10) { self.bytesMax = bytesMax }
 
-    // MARK: The thread's side
+    // MARK: Producing, on the SQL thread
 
-    /// - Parameter connection: the server's number of the connection on which the query is about to run.
-    /// - Returns: false when nobody waits for it.
+    /// Records MariaDB's ID of the connection on which the query is about to run.
+    /// - Returns: False if the query has already been cancelled.
     func begin(_ connection: UInt) -> Bool {
         condition.withLock {
             if !isAbandoned { self.connection = connection }
@@ -42,30 +42,30 @@ final class RowPipe: @unchecked Sendable {
         }
     }
 
-    enum Taken { case yes, abandoned, late }
+    enum EnqueueResult { case accepted, abandoned, timedOut }
 
-    /// Waits until there is room.
-    func write(_ bytes: ByteBuffer, until deadline: Date) -> Taken {
+    /// Appends a chunk, blocking until the buffer has room or `deadline` passes.
+    func write(_ bytes: ByteBuffer, until deadline: Date) -> EnqueueResult {
         condition.lock()
         while bytesUnread >= bytesMax, !isAbandoned {
             if !condition.wait(until: deadline) { break }
         }
         guard !isAbandoned, bytesUnread < bytesMax else {
             defer { condition.unlock() }
-            return isAbandoned ? .abandoned : .late
+            return isAbandoned ? .abandoned : .timedOut
         }
-        pieces.append(bytes)
+        chunks.append(bytes)
         bytesUnread += bytes.readableBytes
         wakeAndUnlock()
-        return .yes
+        return .accepted
     }
 
-    /// The last bytes, for which there is always room, and how it ended.
-    /// - Returns: whether somebody asked to stop the query meanwhile: then the connection must not be used again.
+    /// Appends the final bytes without blocking, and records how the query ended.
+    /// - Returns: Whether the query was cancelled, in which case its connection must not be reused.
     @discardableResult
-    func finish(_ bytes: ByteBuffer, _ end: End) -> Bool {
+    func finish(_ bytes: ByteBuffer, _ end: QueryOutcome) -> Bool {
         condition.lock()
-        if bytes.readableBytes > 0 { pieces.append(bytes) }
+        if bytes.readableBytes > 0 { chunks.append(bytes) }
         if self.end == nil { self.end = end }
         connection = nil
         let wasAbandoned = isAbandoned
@@ -73,23 +73,22 @@ final class RowPipe: @unchecked Sendable {
         return wasAbandoned
     }
 
-    /// With the lock held.
+    /// Releases the lock, which the caller must hold, and resumes a waiting reader.
     private func wakeAndUnlock() {
-        let waiting = reader
-        reader = nil
+        let waiting = reader.take()
         condition.unlock()
         waiting?.resume()
     }
 
-    // MARK: The reader's side
+    // MARK: Consuming, in the HTTP task
 
-    /// The next piece; the last one has an end. One reader only.
-    func next() async -> Piece {
+    /// Waits for the next chunk of the response. Only one task may read.
+    func next() async -> Chunk {
         while true {
-            if let piece = take() { return piece }
+            if let chunk = take() { return chunk }
             await withCheckedContinuation { continuation in
                 condition.lock()
-                if isAbandoned || end != nil || !pieces.isEmpty {
+                if isAbandoned || end != nil || !chunks.isEmpty {
                     condition.unlock()
                     continuation.resume()
                 } else {
@@ -100,30 +99,30 @@ final class RowPipe: @unchecked Sendable {
         }
     }
 
-    private func take() -> Piece? {
+    private func take() -> Chunk? {
         condition.withLock {
-            if isAbandoned { return Piece(bytes: ByteBuffer(), end: end ?? .failed(RowPipe.gone)) }
-            guard !pieces.isEmpty else { return end.map { Piece(bytes: ByteBuffer(), end: $0) } }
-            let bytes = pieces.removeFirst()
+            if isAbandoned { return Chunk(bytes: ByteBuffer(), end: end ?? .failed(RowPipe.clientDisconnected)) }
+            guard !chunks.isEmpty else { return end.map { Chunk(bytes: ByteBuffer(), end: $0) } }
+            let bytes = chunks.removeFirst()
             bytesUnread -= bytes.readableBytes
             condition.signal()
-            return Piece(bytes: bytes, end: pieces.isEmpty ? end : nil)
+            return Chunk(bytes: bytes, end: chunks.isEmpty ? end : nil)
         }
     }
 
-    /// Nobody wants the rest; `reason` is what the reader is told.
-    /// - Returns: the connection on which the query runs, to be stopped there; nil when none does.
-    func abandon(_ reason: Problem = RowPipe.gone) -> UInt? {
+    /// Cancels the response and drops buffered chunks. The reader receives `reason`.
+    /// - Returns: The ID of the connection whose query must be killed; nil if the query is not running.
+    func abandon(_ reason: Problem = RowPipe.clientDisconnected) -> UInt? {
         condition.lock()
         let running = end == nil && !isAbandoned ? connection : nil
         isAbandoned = true
         end = end ?? .failed(reason)
-        pieces = []
+        chunks = []
         bytesUnread = 0
         condition.signal()
         wakeAndUnlock()
         return running
     }
 
-    static let gone = Problem(.other, status: 499, "The client has gone.")
+    static let clientDisconnected = Problem(.other, status: 499, "The client has gone.")
 }

@@ -168,9 +168,9 @@ extension Node {
         ]
     }
 
-    private func linkMetrics(_ links: [LinkRecord]) -> [MetricFamily] {
+    private func linkMetrics(_ links: [ReplicationLinkStatus]) -> [MetricFamily] {
         func each(
-            _ kind: MetricFamily.Kind, _ name: String, _ help: String, _ value: (LinkRecord) -> Double?
+            _ kind: MetricFamily.Kind, _ name: String, _ help: String, _ value: (ReplicationLinkStatus) -> Double?
         ) -> MetricFamily {
             .each(kind, "wolfscale_link_\(name)", help, links) { link in value(link).map { (["peer": link.peer], $0) } }
         }
@@ -178,7 +178,7 @@ extension Node {
             each(.gauge, "up", "1 while connected.") { $0.state == .down ? 0 : 1 },
             .each(
                 .gauge, "wolfscale_link_state", "1 for the current state of the link.",
-                links.flatMap { link in LinkRecord.State.allCases.map { (link, $0) } }
+                links.flatMap { link in ReplicationLinkStatus.State.allCases.map { (link, $0) } }
             ) { (["peer": $0.0.peer, "state": $0.1.rawValue], $0.0.state == $0.1 ? 1 : 0) },
             each(.gauge, "rtt_seconds", "Round trip.") { $0.rttMS.map { $0 / 1_000 } },
             each(.counter, "sent_raw_bytes_total", "Bytes sent, before the link's compression.") {

@@ -26,7 +26,7 @@ final class ProxyTopology: NodeComponent {
     private let proxy: MySQLProxy
     private var key: Key?
     private var epoch: UInt64 = 0
-    private var followsSilence = false
+    private var predecessorIsUnresponsive = false
     private var told: ProxyView?
     /// Since when no leader is known.
     private var leaderlessSince: ClusterCore.Instant?
@@ -56,13 +56,14 @@ final class ProxyTopology: NodeComponent {
         var view = ProxyView(reason: reason)
         if let now = leader {
             if now != key {
-                followsSilence =
+                predecessorIsUnresponsive =
                     key.flatMap { cluster.lastHeard[$0.leader] }
                     .map { clock.now.duration(since: $0) > ProxyView.Leader.silence } ?? false
                 key = now
                 epoch += 1
             }
-            view.leader = ProxyView.Leader(address: now.address, epoch: epoch, followsSilence: followsSilence)
+            view.leader = ProxyView.Leader(
+                address: now.address, epoch: epoch, predecessorIsUnresponsive: predecessorIsUnresponsive)
             view.reason = ""
             view.encryptsTunnels = cluster.reports[now.leader]?.content.nodeTLS == true
             if let id = node.leadership.drain.current { view.beginDrain(id) }

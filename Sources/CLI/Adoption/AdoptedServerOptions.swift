@@ -1,6 +1,5 @@
 import Config
 import Foundation
-import MariaDBServer
 import Platform
 
 /// The `database.server_options` that make a managed server behave like an existing one.

@@ -1,9 +1,7 @@
 import ClusterCore
-import Config
 import Foundation
 import Glibc
 import MariaDBClient
-import MariaDBServer
 import Platform
 import Probes
 
@@ -121,7 +119,7 @@ struct ExistingServer {
         ).rows.compactMap { $0[0] }
     }
 
-    func tablesOutsideInnoDB() throws -> [ForeignTable] { try DatabaseProbe.nonTransactionalTables(session) }
+    func tablesOutsideInnoDB() throws -> [NonInnoDBTable] { try DatabaseProbe.nonTransactionalTables(session) }
 
     /// The options from the server's option files and command line.
     func startOptions() -> [OptionLine] {

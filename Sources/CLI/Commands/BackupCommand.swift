@@ -1,11 +1,9 @@
 import APIModel
 import ArgumentParser
 import Backups
-import ClusterCore
 import Config
 import Foundation
 import Logging
-import MariaDBClient
 import Platform
 
 struct BackupCommand: AsyncParsableCommand {

@@ -3,7 +3,6 @@ import ArgumentParser
 import ClusterCore
 import Foundation
 import MariaDBServer
-import Platform
 
 struct MembersCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

@@ -1,6 +1,5 @@
 import APIModel
 import ArgumentParser
-import ClusterCore
 import Foundation
 import MariaDBServer
 import Platform

@@ -1,7 +1,6 @@
 import Agent
 import ArgumentParser
 import Backups
-import ClusterCore
 import Config
 import Foundation
 import Logging

@@ -3,7 +3,6 @@ import AccessControl
 import ArgumentParser
 import Config
 import Foundation
-import Platform
 
 struct TokenCommand: ParsableCommand {
     static let configuration = CommandConfiguration(

@@ -36,7 +36,7 @@ struct UpgradeCommand: AsyncParsableCommand {
         @Flag(help: "Print the plan as JSON when done, and nothing else.") var json = false
 
         func run() async throws {
-            let step = HostUpgrade(api: try LocalAPI(options.load()), asks: !yes, isQuiet: json)
+            let step = HostUpgrade(api: try LocalAPI(options.load()), needsConfirmation: !yes, isQuiet: json)
             let plan = try await step.run()
             if json { try plan.record.printAsJSON() }
         }

@@ -1,8 +1,6 @@
 import AccessControl
 import Backups
-import ClusterCore
 import Config
-import Cryptography
 import Foundation
 import Platform
 import ReplicatedLog

@@ -26,8 +26,7 @@ extension Configuration {
     ///
     /// - Parameter port: The port that the listener actually bound.
     package func advertisedAddress(port: Int) -> String {
-        if let advertised = node.advertiseAddress { return advertised }
-        return PeerAddress(host: reachableHost(of: peerBinding), port: port).description
+        node.advertiseAddress ?? PeerAddress(host: advertisedHost, port: port).description
     }
 
     /// The HTTP API's address for other members, prefixed with `https://` for TLS; empty if they cannot reach it.
@@ -40,8 +39,7 @@ extension Configuration {
             let hasMembersElsewhere = !(advertised ?? peerBinding).isLoopback
             return bind.isLoopback && hasMembersElsewhere ? "" : scheme + bind.description
         }
-        let host = advertised?.host ?? reachableHost(of: peerBinding)
-        return scheme + PeerAddress(host: host, port: bind.port).description
+        return scheme + PeerAddress(host: advertisedHost, port: bind.port).description
     }
 
     /// Where this machine's own commands reach the HTTP API; nil when it is switched off.
@@ -63,12 +61,13 @@ extension Configuration {
     package var advertisedSQL: String {
         let address = PeerAddress(host: database.host, port: database.port)
         guard address.isWildcard else { return localSQL.description }
-        let host = node.advertiseAddress.flatMap { PeerAddress($0)?.host } ?? reachableHost(of: peerBinding)
-        return PeerAddress(host: host, port: address.port).description
+        return PeerAddress(host: advertisedHost, port: address.port).description
     }
 
-    private func reachableHost(of address: PeerAddress) -> String {
-        address.isWildcard ? ProcessInfo.processInfo.hostName : address.host
+    /// The host name under which other machines reach this node.
+    private var advertisedHost: String {
+        if let advertised = node.advertiseAddress.flatMap({ PeerAddress($0) }) { return advertised.host }
+        return peerBinding.isWildcard ? ProcessInfo.processInfo.hostName : peerBinding.host
     }
 
     package func raftConfiguration(_ node: NodeNumber) -> RaftConfiguration {

@@ -7,9 +7,7 @@ import Platform
 package struct ServerPaths: Sendable {
     package let dataDirectory: String
 
-    package init(dataDirectory: String) {
-        self.dataDirectory = dataDirectory
-    }
+    package init(dataDirectory: String) { self.dataDirectory = dataDirectory }
 
     package var data: String { dataDirectory + "/mariadb" }
     /// The real location of the server's data directory. An adopted server's may be on another disk, behind a symlink.

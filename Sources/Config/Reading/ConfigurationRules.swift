@@ -208,7 +208,7 @@ struct ConfigurationRules {
         if proxy.databaseTLS == .off, proxy.databaseTLSCA != nil {
             report(
                 "proxy.database_tls_ca",
-                "proxy.database_tls_ca applies with proxy.database_tls = \"required\" or \"verify\" only")
+                "proxy.database_tls_ca applies only with proxy.database_tls = \"required\" or \"verify\"")
         }
         for network in proxy.proxyProtocolNetworks where IPNetwork(network) == nil {
             report(
@@ -256,7 +256,7 @@ struct ConfigurationRules {
         ]
         guard relay.tls != .off else {
             for key in files.compactMapValues(\.self).keys.sorted() {
-                report(key, "\(key) applies with relay.tls = \"required\" or \"verify\" only")
+                report(key, "\(key) applies only with relay.tls = \"required\" or \"verify\"")
             }
             return
         }

@@ -1,41 +1,42 @@
-/// A bounded number of sessions, each on its own thread, for callers in Swift tasks. No cooperative thread ever waits for
+import Synchronization
+
+/// A bounded pool of MariaDB sessions, each on its own thread, for async callers. No cooperative thread ever blocks on
 /// the server.
 ///
-/// A caller is let go at its deadline; its session stays checked out until the server answers, and then goes back. That is
-/// what a commit needs that waits for its quorum: it may neither be killed nor forgotten.
+/// A caller returns at its deadline, but its session stays checked out until the server responds. A commit that waits
+/// for the quorum needs this: it must be neither killed nor forgotten.
 public final class SQLPool: Sendable {
     public struct Occupancy: Sendable, Hashable {
         public var size: Int
-        /// Sessions at work, those whose callers have left included.
+        /// The sessions that are executing work, including those whose callers have timed out.
         public var busy: Int
         /// Calls that wait for a session.
         public var waiting: Int
     }
 
     private let threads: SessionThreads
-    /// With a session of its own, since all others may be at work.
-    private let killers: SessionThreads
+    /// A separate session for KILL QUERY, because all pooled sessions may be busy.
+    private let killThread: SessionThreads
     private let keepsTransactions: Bool
-    /// For calls that name none.
+    /// The default deadline for calls that specify none.
     public let deadline: Duration
 
-    /// - Parameters:
-    ///   - size: how many sessions and threads there are at the most; they are opened when needed.
-    ///   - queueMax: how many calls may wait for a session; the next one fails with `.busy`.
-    ///   - keepsTransactions: what a call leaves open is not rolled back.
+    /// - Parameter size: The maximum number of sessions and threads. They are opened on demand.
+    /// - Parameter queueMax: How many calls may wait for a session. The next one fails with `.busy`.
+    /// - Parameter keepsTransactions: If true, a transaction that a call leaves open is not rolled back.
     public init(
         _ configuration: SQLConfiguration, size: Int, queueMax: Int = 1024, deadline: Duration = .seconds(10),
         name: String = "sql-pool", keepsTransactions: Bool = false
     ) {
         threads = SessionThreads(configuration, threadsMax: size, queueMax: queueMax, name: name)
-        killers = SessionThreads(configuration, threadsMax: 1, queueMax: queueMax, name: name + "-kill")
+        killThread = SessionThreads(configuration, threadsMax: 1, queueMax: queueMax, name: name + "-kill")
         self.deadline = deadline
         self.keepsTransactions = keepsTransactions
     }
 
     deinit {
         threads.close(interrupting: false)
-        killers.close(interrupting: false)
+        killThread.close(interrupting: false)
     }
 
     public var occupancy: Occupancy { threads.occupancy }
@@ -46,9 +47,9 @@ public final class SQLPool: Sendable {
     public func run<Value: Sendable>(
         deadline: Duration? = nil, _ body: @escaping @Sendable (SQLSession) throws(SQLError) -> Value
     ) async throws(SQLError) -> Value {
-        let call = SQLCall<Value>()
+        let call = PendingSQLCall<Value>()
         try threads.submit(
-            SessionThreads.Work { [keepsTransactions] session in
+            SessionThreads.WorkItem { [keepsTransactions] session in
                 let (result, keeps) = SQLPool.perform(body, session, keepsTransactions)
                 call.finish(result)
                 return keeps
@@ -58,49 +59,45 @@ public final class SQLPool: Sendable {
         return try await call.result(within: deadline ?? self.deadline)
     }
 
-    /// Runs `body` with a session on its thread, without anybody waiting for it; `body` itself makes its result known, and hears
-    /// why there is no session.
-    /// - Throws: when it can't even be queued.
+    /// Queues `body` for a session's thread and returns at once. `body` receives the session or the connection error,
+    /// and must deliver its own result.
+    /// - Throws: If the pool is closed or its queue is full.
     public func enqueue(
         _ body: @escaping @Sendable (Result<SQLSession, SQLError>) -> Void
     ) throws(SQLError) {
         try threads.submit(
-            SessionThreads.Work { session in
+            SessionThreads.WorkItem { session in
                 body(session)
                 guard case .success(let open) = session else { return false }
-                return !open.isLost && SQLPool.isClean(open)
-            } begin: {
-                true
+                return !open.isLost && SQLPool.rollBackIfOpen(open)
             })
     }
 
-    /// Asks the server to stop what one of this pool's sessions does, soon and without a promise. Only for statements that read: a KILL
-    /// lets a commit through that waits for its quorum. The session must not be used for anything else afterwards.
-    /// - Parameter connection: ``SQLSession/threadID``.
+    /// Sends KILL QUERY for one of this pool's sessions, asynchronously and best-effort. Use it only for reads: a KILL
+    /// releases a commit that waits for the quorum. The killed session must not be reused.
+    /// - Parameter connection: The session's ``SQLSession/threadID``.
     public func killQuery(_ connection: UInt) {
-        let work = SessionThreads.Work { session in
+        let work = SessionThreads.WorkItem { session in
             guard case .success(let open) = session else { return false }
             do throws(SQLError) { try open.query("KILL QUERY \(connection)") } catch {
-                // It has ended by itself, or will when its time is over.
+                // A failed KILL is harmless: the query has already finished, or will hit its time limit.
             }
             return !open.isLost
-        } begin: {
-            true
         }
-        do throws(SQLError) { try killers.submit(work) } catch {
-            // Closed, or overrun: then the statement's own time limit ends it.
+        do throws(SQLError) { try killThread.submit(work) } catch {
+            // The kill queue is closed or full, so the statement runs until its own time limit.
         }
     }
 
-    /// The next calls get new sessions: after a change of the server's role or place. With `interrupting` those at work are
-    /// cut off and their callers get `.lost`; without it they finish.
+    /// Makes later calls use new sessions, after the server's role or address changed. With `interrupting`, busy
+    /// sessions are disconnected and their callers get `.lost`; otherwise they finish.
     public func reset(interrupting: Bool = false) { threads.reset(interrupting: interrupting) }
 
-    /// Takes no more calls; those that wait fail with `.closed`. Sessions are closed after their present work, or, with
-    /// `interrupting`, cut off.
+    /// Rejects further calls and fails queued ones with `.closed`. Sessions close after their current work, or at once
+    /// with `interrupting`.
     public func close(interrupting: Bool = false) {
         threads.close(interrupting: interrupting)
-        killers.close(interrupting: interrupting)
+        killThread.close(interrupting: interrupting)
     }
 
     private static func perform<Value>(
@@ -109,20 +106,15 @@ public final class SQLPool: Sendable {
     ) -> (Result<Value, SQLError>, keeps: Bool) {
         do {
             let open = try session.get()
-            let value: Value
-            do throws(SQLError) {
-                value = try body(open)
-            } catch {
-                return (.failure(error), keeps: !open.isLost && (keepsTransactions || isClean(open)))
-            }
-            return (.success(value), keeps: keepsTransactions || isClean(open))
+            return (.success(try body(open)), keeps: keepsTransactions || rollBackIfOpen(open))
         } catch {
-            return (.failure(error), keeps: false)
+            guard case .success(let open) = session, !open.isLost else { return (.failure(error), keeps: false) }
+            return (.failure(error), keeps: keepsTransactions || rollBackIfOpen(open))
         }
     }
 
-    /// Whether no transaction is open, after having rolled one back if need be.
-    private static func isClean(_ session: SQLSession) -> Bool {
+    /// Rolls back any open transaction. Returns false if that fails, so that the session must not be reused.
+    private static func rollBackIfOpen(_ session: SQLSession) -> Bool {
         guard session.isInTransaction else { return true }
         do {
             try session.query("ROLLBACK")
@@ -131,4 +123,56 @@ public final class SQLPool: Sendable {
             return false
         }
     }
+}
+
+/// One MariaDB session on its own thread, for async callers. It suits probes and administration, whose calls are
+/// sequential and must not hang on an unresponsive server.
+public final class SQLRunner: Sendable {
+    private let makePool: @Sendable () -> SQLPool
+    private let pool: Mutex<SQLPool>
+    /// The default deadline for calls that specify none.
+    public let deadline: Duration
+
+    /// - Parameter keepsTransactions: If true, an open transaction continues in the next call instead of being rolled
+    ///   back.
+    public init(
+        _ configuration: SQLConfiguration, deadline: Duration = .seconds(5), name: String = "sql-runner",
+        keepsTransactions: Bool = false
+    ) {
+        self.deadline = deadline
+        makePool = {
+            SQLPool(
+                configuration, size: 1, queueMax: 64, deadline: deadline, name: name,
+                keepsTransactions: keepsTransactions)
+        }
+        pool = Mutex(makePool())
+    }
+
+    deinit { close() }
+
+    /// Runs `body` with the session, which is opened again when it was lost. Past the deadline the caller gets `.timeout`
+    /// (or `.busy` when an earlier call still holds the thread): then see ``abandon()``.
+    @discardableResult
+    public func run<Value: Sendable>(
+        deadline: Duration? = nil, _ body: @escaping @Sendable (SQLSession) throws(SQLError) -> Value
+    ) async throws(SQLError) -> Value {
+        try await pool.withLock { $0 }.run(deadline: deadline, body)
+    }
+
+    /// Runs one statement in the text protocol.
+    @discardableResult
+    public func query(_ sql: String, deadline: Duration? = nil) async throws(SQLError) -> SQLResult {
+        try await run(deadline: deadline) { session throws(SQLError) in try session.query(sql) }
+    }
+
+    /// Replaces the session and its thread, even if they are stuck. A call in flight fails with `.lost`, and its
+    /// outcome is unknown. The old thread exits with its connection: usually at once, and at the latest after the
+    /// connect timeout.
+    public func abandon() {
+        let stuck = pool.withLock { exchange(&$0, with: makePool()) }
+        stuck.close(interrupting: true)
+    }
+
+    /// Closes the session and rejects further calls.
+    public func close(interrupting: Bool = true) { pool.withLock { $0 }.close(interrupting: interrupting) }
 }

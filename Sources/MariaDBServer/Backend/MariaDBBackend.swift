@@ -177,7 +177,7 @@ package final class MariaDBBackend: DatabaseBackend, NodeComponent {
             .filter { $0.database == .primary || $0.database == .replica }.map { Set($0.damaged ?? []) }
     }
 
-    package var resultSettings: ResultSettings? { driver.monitor?.resultSettings }
+    package var resultSettings: QueryResultSettings? { driver.monitor?.resultSettings }
 
     package func fill(_ report: inout PeerReport) {
         report.sql = configuration.advertisedSQL

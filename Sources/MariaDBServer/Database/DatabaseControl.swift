@@ -173,7 +173,7 @@ package struct DatabaseControl: Sendable {
                 try session.query(
                     """
                     SET STATEMENT gtid_domain_id = \(gtid.domain), server_id = \(gtid.server), \
-                    gtid_seq_no = \(gtid.sequence) FOR \(NeededEvents.placeholder)
+                    gtid_seq_no = \(gtid.sequence) FOR \(FollowerEventFilter.placeholder)
                     """)
             }
         }

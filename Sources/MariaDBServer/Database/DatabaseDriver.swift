@@ -17,7 +17,7 @@ import Replication
 package protocol DatabaseDriverDelegate: AnyObject {
     /// Before it hands over: the next leader must know what this one knows.
     func databaseClosedWrites()
-    func databaseHasForeignTables(_ tables: [ForeignTable])
+    func databaseHasForeignTables(_ tables: [NonInnoDBTable])
     /// The replica channel is about to start. The rows of these tables are on other servers.
     func databaseHasRemoteTables(_ tables: Set<TableName>)
     /// It has lost the rows of a MEMORY table. Returns false if that is known.
@@ -377,7 +377,7 @@ package final class DatabaseDriver {
         }
     }
 
-    func foreignTablesFound(_ tables: [ForeignTable]) { delegate?.databaseHasForeignTables(tables) }
+    func foreignTablesFound(_ tables: [NonInnoDBTable]) { delegate?.databaseHasForeignTables(tables) }
 
     func lost(_ reason: String) { handle(.serverLost(reason: reason)) }
 

@@ -30,12 +30,12 @@ package final class DatabaseMonitor {
     /// Since when a client's lock has kept a replica from applying the log.
     private var blockedSince: ContinuousClock.Instant?
     private var commits: CommitWatch
-    package private(set) var resultSettings: ResultSettings?
+    package private(set) var resultSettings: QueryResultSettings?
     /// The files of DDL statements through here are on disk.
     private var synced = GTIDPosition()
     private var syncing: Task<Void, Never>?
     private let fileWatch: SchemaFileWatch?
-    package private(set) var foreignTables: [ForeignTable] = []
+    package private(set) var foreignTables: [NonInnoDBTable] = []
     /// Of a primary: how long a lock on the whole server has kept clients from writing, in seconds.
     package private(set) var lockedSeconds = 0
     /// What the database has held for a while, so that no crash can take it away.
@@ -142,7 +142,7 @@ package final class DatabaseMonitor {
 
     private func look(atTables: Bool, atLocks: Bool) async throws {
         let (isOpen, resultSettings) = try await runner.run { session throws(SQLError) in
-            (try DatabaseProbe.isBinlogOpen(session), try ResultSettings.read(session))
+            (try DatabaseProbe.isBinlogOpen(session), try QueryResultSettings.read(session))
         }
         guard isOpen else { return driver?.binlogClosed() ?? () }
         self.resultSettings = resultSettings
@@ -162,7 +162,7 @@ package final class DatabaseMonitor {
                 upkeepWorked || seen.semiSync.waitingSessions == 0 ? Upkeep(server, loading: wanted, session) : nil
             // Nothing else is asked while commits wait: other statements could wait behind them.
             guard seen.semiSync.waitingSessions == 0 else {
-                return (seen, values, names, upkeep, nil as [ReplicaChannel]?, nil as [ForeignTable]?, nil as Int?)
+                return (seen, values, names, upkeep, nil as [ReplicaChannel]?, nil as [NonInnoDBTable]?, nil as Int?)
             }
             let channels = try DatabaseProbe.replicaChannels(session)
             // A local write that stopped the channel may have come after the first query.

@@ -83,9 +83,9 @@ struct LogReplay: Sendable {
                 for entry in try batch.entries() where entry.gtid == gtid {
                     let events =
                         if let tables = part.tables {
-                            RowsOfTables.of(tables, in: entry.body)?.events ?? ByteBuffer()
+                            TableRowEvents.of(tables, in: entry.body)?.events ?? ByteBuffer()
                         } else if entry.kind == .transaction {
-                            IdempotentDefinitions.adapted(entry.body) ?? entry.body
+                            FollowerDDLRewriter.adapted(entry.body) ?? entry.body
                         } else { entry.body }
                     try file.write(contentsOf: Array(buffer: events))
                     isWhole = entry.kind == .transaction || entry.part == .last

@@ -10,22 +10,21 @@ public struct RemoteTables: Sendable {
 
     public init(_ names: Set<TableName> = []) { self.names = names }
 
-    /// Takes in the next transaction of the log.
-    /// - Returns: whether it truncates a remote table.
+    /// Updates the set of remote tables from the log's next transaction.
+    /// - Returns: Whether the transaction truncates a remote table.
     public mutating func update(with events: ByteBuffer) -> Bool {
-        guard let event = LoggedDefinition.event(in: events), let query = QueryEvent(event), query.error == 0,
+        guard let event = LoggedDDLStatement.event(in: events), let query = QueryEvent(event.bytes), query.error == 0,
             let change = LoggedChange(events)
         else { return false }
         if case .schemaDropped(let schema) = change { names = names.filter { $0.schema != schema } }
         guard case .tablesDefined(let tables) = change, let table = tables.first else { return false }
 
-        let text = event.readableBytesView[query.textIndex...].dropLast(BinlogEventHeader.checksumBytes)
-        var words = SQLWords(text, sqlMode: query.sqlMode)
+        var words = query.words
         switch words.next() {
         case "truncate": return names.contains(table)
         case "drop": names.subtract(tables)
         case "rename":
-            // `a TO b, c TO d`, in which TO counts as a name.
+            // In `RENAME TABLE a TO b, c TO d`, each TO was parsed as a name too.
             for start in stride(from: 0, to: tables.count - 2, by: 3) { moveName(tables[start], to: tables[start + 2]) }
         default: define(table, &words, schema: query.schema)
         }
@@ -33,22 +32,22 @@ public struct RemoteTables: Sendable {
     }
 
     /// Reads the rest of CREATE TABLE or ALTER TABLE.
-    private mutating func define(_ table: TableName, _ words: inout SQLWords, schema: String) {
+    private mutating func define(_ table: TableName, _ words: inout SQLWordReader, schema: String) {
         var table = table
         var keepsExisting = false
-        while let word = words.next(passing: true) {
+        while let word = words.next(skippingOthers: true) {
             var isRemote: Bool?
             switch word {
-            case "not" where words.next(is: "exists"): keepsExisting = true
+            case "not" where words.skip("exists"): keepsExisting = true
             case "engine":
-                // Without the sign, it may be the name of a column.
-                let isOption = words.pass("=" as Unicode.Scalar)
+                // Without `=`, "engine" may be a column name.
+                let isOption = words.skip(symbol: "=")
                 var ahead = words
                 let isKnown = ahead.name().map { Self.engines.contains($0.lowercased()) } ?? false
                 if isOption || isKnown { isRemote = isKnown }
             case "like": if let model = words.tableName(in: schema), names.contains(model) { isRemote = true }
-            case "rename" where !["column", "index", "key"].contains(where: { words.next(is: $0) }):
-                _ = words.next(is: "to") || words.next(is: "as")
+            case "rename" where !["column", "index", "key"].contains(where: { words.skip($0) }):
+                _ = words.skip("to") || words.skip("as")
                 guard let name = words.tableName(in: schema) else { continue }
                 moveName(table, to: name)
                 table = name
@@ -62,19 +61,5 @@ public struct RemoteTables: Sendable {
 
     private mutating func moveName(_ table: TableName, to name: TableName) {
         if names.remove(table) != nil { names.insert(name) } else { names.remove(name) }
-    }
-}
-
-extension SQLWords {
-    fileprivate mutating func next(is word: String) -> Bool {
-        let before = index
-        pass(word)
-        return index != before
-    }
-
-    fileprivate mutating func tableName(in schema: String) -> TableName? {
-        guard let first = name() else { return nil }
-        guard pass("." as Unicode.Scalar), let second = name() else { return TableName(schema: schema, name: first) }
-        return TableName(schema: first, name: second)
     }
 }

@@ -8,7 +8,40 @@ package enum PacketFraming {
     @inlinable package static var payloadBytesMax: Int { 0xFF_FFFF }
 }
 
+/// A protocol message that is sent as one packet.
+package protocol PacketEncodable {
+    func write(to buffer: inout ByteBuffer)
+}
+
+extension PacketEncodable {
+    package var payload: ByteBuffer {
+        var payload = ByteBuffer()
+        write(to: &payload)
+        return payload
+    }
+}
+
 extension ByteBuffer {
+    /// The payload of a command: its command byte, then `body`.
+    package static func command(_ command: UInt8, _ body: ByteBuffer) -> ByteBuffer {
+        var payload = ByteBuffer(integer: command)
+        payload.writeImmutableBuffer(body)
+        return payload
+    }
+
+    /// The payload of a COM_QUERY.
+    package static func query(_ sql: String) -> ByteBuffer { command(Command.query, ByteBuffer(string: sql)) }
+
+    /// The first byte of a payload, which identifies the command or the kind of response.
+    package var firstByte: UInt8? { getInteger(at: readerIndex) }
+
+    /// This payload with its packet header.
+    package func framed(sequence: UInt8 = 0) -> ByteBuffer {
+        var packet = ByteBuffer()
+        packet.writePacket(self, sequence: sequence)
+        return packet
+    }
+
     /// Writes `payload` as one logical packet whose first frame has the number `sequence`; returns the number that
     /// follows its last frame.
     @discardableResult
@@ -31,7 +64,7 @@ extension ByteBuffer {
 
 /// One logical packet, its continuation frames joined.
 package struct Packet: Equatable {
-    /// The number of its last frame; the answer carries the next one.
+    /// The sequence number of the packet's last frame. The response carries the next number.
     package var sequence: UInt8
     package var payload: ByteBuffer
 }
@@ -50,7 +83,7 @@ package struct PacketDecoder {
         while let header = buffer.getInteger(at: buffer.readerIndex, endianness: .little, as: UInt32.self) {
             let count = Int(header & 0xFF_FFFF)
             guard count + (joined?.readableBytes ?? 0) <= payloadBytesMax else {
-                throw WireError(.packetTooLarge(bytes: count, max: payloadBytesMax))
+                throw WireError.packetTooLarge(bytes: count, max: payloadBytesMax)
             }
             guard buffer.readableBytes >= PacketFraming.headerBytes + count else { return nil }
             buffer.moveReaderIndex(forwardBy: PacketFraming.headerBytes)
@@ -65,5 +98,23 @@ package struct PacketDecoder {
             }
         }
         return nil
+    }
+}
+
+/// A protocol violation by a peer. Public errors, such as ``BinlogSourceError``, carry only its text.
+package enum WireError: Error, Equatable, CustomStringConvertible {
+    /// A packet announces more bytes than this phase allows.
+    case packetTooLarge(bytes: Int, max: Int)
+    /// A packet ends before the field, or the field has no valid value.
+    case malformed(String)
+    /// A packet that is not valid in this protocol phase.
+    case unexpected(String)
+
+    package var description: String {
+        switch self {
+        case .packetTooLarge(let bytes, let max): "a packet announces \(bytes) bytes, \(max) are allowed here"
+        case .malformed(let what): "malformed \(what)"
+        case .unexpected(let what): "unexpected \(what)"
+        }
     }
 }

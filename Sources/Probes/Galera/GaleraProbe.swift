@@ -55,7 +55,7 @@ public enum GaleraProbe {
             filters: try ReplicationFilter.read(session, channel: channel),
             binlog: try DatabaseProbe.isBinlogOpen(session)
                 ? .open : variables.flag("has_binlog") ? .failed : .disabled,
-            resultSettings: try ResultSettings.read(session))
+            resultSettings: try QueryResultSettings.read(session))
     }
 
     /// Waits until the node has applied all that the cluster had certified when this began, then looks.

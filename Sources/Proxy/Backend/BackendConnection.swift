@@ -1,93 +1,95 @@
 import Channels
-import Logging
 import MariaDBWire
 import NIOCore
 import TLS
 
-/// What a ``BackendConnection`` tells its session; always on the loop of both.
-protocol BackendOwner: AnyObject {
-    /// Whether the client's login may be repeated from this address of ours.
+/// Receives the events of a ``BackendConnection``, on the event loop that both share.
+protocol BackendConnectionDelegate: AnyObject {
+    /// Whether the proxy may log in for the client when the database sees `address` as the source host.
     func mayLogIn(from address: String) -> Bool
-    /// Tells the database at `address` the client's own address, where ours would give it another account; nil if it takes no headers.
-    func header(for address: BackendAddress) -> ProxyHeader?
-    /// The login needs the client's own answer to this packet.
+    /// A PROXY header with the client's address, for when the proxy's own address would match a different account. Nil
+    /// if the database at `address` accepts no PROXY headers.
+    func header(for address: BackendAddress) -> ProxyProtocolHeader?
+    /// The database sent an authentication challenge that only the client can answer.
     func backend(_ backend: BackendConnection, asks payload: ByteBuffer)
-    /// Logged in; the connection has the schema it was given and nothing else of the session.
+    /// The login succeeded. The connection has the session's default schema, but none of its other state.
     func backendLoggedIn(_ backend: BackendConnection)
-    /// Bytes of the answer to what ``BackendConnection/send(_:shape:)`` sent; what is not consumed comes again with more.
+    /// Delivers response bytes for a client's command. Unconsumed bytes are delivered again when more arrive.
     func backend(_ backend: BackendConnection, received bytes: inout ByteBuffer)
-    /// No more bytes for now.
-    func backendPaused(_ backend: BackendConnection)
+    /// The current burst of reads from the database has ended.
+    func backendReadComplete(_ backend: BackendConnection)
     func backendWritabilityChanged(_ backend: BackendConnection)
-    /// The last call.
-    func backend(_ backend: BackendConnection, ended reason: BackendEnd)
+    /// The database connection has closed. No callback follows.
+    func backend(_ backend: BackendConnection, ended reason: BackendCloseReason)
 }
 
-/// Why a connection to a database is gone.
-enum BackendEnd: Equatable {
+/// Why a connection to a database closed.
+enum BackendCloseReason: Equatable {
     case cannotConnect(String)
-    /// The server's own words, at the login or unasked for (a KILL, a shutdown).
-    case said(ServerError, atLogin: Bool)
+    /// The server sent an ERR packet, during the login or unsolicited (KILL, shutdown).
+    case serverError(ServerError, atLogin: Bool)
     case lost(String)
-    /// By the session.
+    /// The session itself closed the connection.
     case closed
 
-    /// Why the server does not let the client in.
+    /// The error with which the server rejected the login; nil if the connection closed for another reason.
     var refusal: ServerError? {
-        guard case .said(let error, atLogin: true) = self, !error.isGoodbye else { return nil }
+        guard case .serverError(let error, atLogin: true) = self, !error.announcesDisconnect else { return nil }
         return error
     }
 }
 
 extension ServerError {
-    /// The server shuts down, or ends its connections because another one leads. The connection is lost next.
-    var isGoodbye: Bool { code == 1053 || code == 1927 }
+    /// Whether the error announces a disconnect: the server is shutting down, or kills its connections after a leader
+    /// change.
+    var announcesDisconnect: Bool { code == 1053 || code == 1927 }
 }
 
-/// One connection to a database for one client: logs in, runs the proxy's own statements, and passes a client's commands and their
-/// answers on unread. Confined to its event loop.
-final class BackendConnection: ChannelInboundHandler, @unchecked Sendable {  // all state is confined to the loop
+/// One connection to a database for one client. It logs in, runs the proxy's internal statements, and forwards the
+/// client's commands and their responses unparsed. Confined to its event loop.
+final class BackendConnection: ChannelInboundHandler, DeferredFlushable, @unchecked Sendable {  // confined to the loop
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
 
-    /// For answers to the proxy's own statements.
+    /// The size limit for the response to one of the proxy's internal statements.
     static let internalBytesMax = 4 << 20
 
     let address: BackendAddress
     let isReplica: Bool
-    /// The leader's epoch when the connection was begun; nothing for a replica.
+    /// The leader's epoch when the connection was opened; unused for a replica.
     let epoch: UInt64
     private(set) var isReady = false
     private(set) var isEnded = false
-    private weak var owner: (any BackendOwner)?
+    private weak var delegate: (any BackendConnectionDelegate)?
     private var login: BackendLogin
-    /// Said before all else, so that the database takes the connection for the client's; nil for nothing.
-    private var header: ProxyHeader?
-    /// nil: without.
+    /// The PROXY header that is sent first, so that the database sees the client's address; nil to send none.
+    private var header: ProxyProtocolHeader?
+    /// Nil for an unencrypted connection.
     let tls: DatabaseTLS?
     private var isNegotiatingTLS = false
     private var isBegun = false
-    /// Where it is not the connection's own.
+    /// The source address that the database sees, if it differs from the socket's local address.
     private var seenAddress: String?
     private var decoder = PacketDecoder(payloadBytesMax: 1 << 20)
     private var context: ChannelHandlerContext?
-    /// Bytes that were not understood yet.
+    /// Received bytes that cannot be parsed until more arrive.
     private var pending: ByteBuffer?
-    private var running: Internal?
-    private var onRunningLost: (() -> Void)?
+    private var running: InternalQuery?
     private var replySequence: UInt8 = 0
-    private var owesFlush = false
+    var hasPendingFlush = false
 
-    private struct Internal {
+    private struct InternalQuery {
         var shape: ResponseShape
         var reader: ResponseReader
-        var bytes: ByteBuffer
-        var then: (InternalAnswer) -> Void
+        var bytes = ByteBuffer()
+        var then: (InternalQueryResult) -> Void
+        var ifLost: (() -> Void)?
     }
 
     init(
-        address: BackendAddress, isReplica: Bool, epoch: UInt64, login: BackendLogin, header: ProxyHeader? = nil,
-        tls: DatabaseTLS? = nil, owner: any BackendOwner
+        address: BackendAddress, isReplica: Bool, epoch: UInt64, login: BackendLogin,
+        header: ProxyProtocolHeader? = nil,
+        tls: DatabaseTLS? = nil, delegate: any BackendConnectionDelegate
     ) {
         self.header = header
         self.tls = tls
@@ -95,49 +97,49 @@ final class BackendConnection: ChannelInboundHandler, @unchecked Sendable {  // 
         self.isReplica = isReplica
         self.epoch = epoch
         self.login = login
-        self.owner = owner
+        self.delegate = delegate
     }
 
     var capabilities: Capabilities { login.capabilities }
-    /// The server's number for this connection.
+    /// The server's thread id (`CONNECTION_ID()`) for this connection.
     var threadID: UInt32 { login.greeting?.connectionID ?? 0 }
     var serverVersion: String? { login.greeting?.serverVersion }
     var loginFlags: ServerStatus { login.flags }
     var isWritable: Bool { context?.channel.isWritable ?? false }
-    /// Whether one of the proxy's own statements is under way.
+    /// Whether one of the proxy's internal statements is in flight.
     var isRunning: Bool { running != nil }
 
-    // MARK: From one client to the next
+    // MARK: Reuse through the pool
 
-    /// Whether its session has left it so that another may log in on it.
+    /// Whether the connection is idle and clean, so that another client may log in on it.
     var isReusable: Bool {
-        isReady && !isEnded && running == nil && pending == nil && header == nil && login.earlier != nil
+        isReady && !isEnded && running == nil && pending == nil && header == nil && login.greeting != nil
     }
 
-    /// Another owner hears of it from now on.
-    func hand(to owner: any BackendOwner) {
-        self.owner = owner
+    /// Directs all further events of this connection to a new delegate.
+    func setDelegate(_ delegate: any BackendConnectionDelegate) {
+        self.delegate = delegate
         setReading(true)
     }
 
-    func fits(_ login: BackendLogin) -> Bool { self.login.earlier.map(login.fits) ?? false }
+    func fits(_ login: BackendLogin) -> Bool { login.fits(self.login) }
 
     /// The address that the database sees; nil before there is a connection.
     var visibleAddress: String? { seenAddress ?? context?.channel.localAddress?.ipAddress }
 
-    /// Logs another client in. The new owner hears of it as of a first login.
-    func begin(_ login: BackendLogin, owner: any BackendOwner) {
-        guard let earlier = self.login.earlier else { return }
+    /// Logs another client in with COM_CHANGE_USER. The new delegate gets the same callbacks as for a first login.
+    func begin(_ login: BackendLogin, delegate: any BackendConnectionDelegate) {
+        let earlier = self.login
         self.login = login
-        self.owner = owner
+        self.delegate = delegate
         isReady = false
         decoder = PacketDecoder(payloadBytesMax: 1 << 20)
         send(payload: self.login.changeUser(earlier))
     }
 
-    // MARK: What the session asks
+    // MARK: Sending commands
 
-    /// Sends bytes of a client's command, packets and all; `flush` after the last.
+    /// Writes bytes of a client's command, including packet headers. Call `flush` after the last.
     func send(_ bytes: ByteBuffer) {
         guard let context else { return }
         context.write(wrapOutboundOut(bytes), promise: nil)
@@ -146,27 +148,16 @@ final class BackendConnection: ChannelInboundHandler, @unchecked Sendable {  // 
     func flush() { context?.flush() }
 
     private func send(payload: ByteBuffer, sequence: UInt8 = 0) {
-        var packet = ByteBuffer()
-        packet.writePacket(payload, sequence: sequence)
-        send(packet)
+        send(payload.framed(sequence: sequence))
         flush()
     }
 
     /// COM_STMT_CLOSE, which has no answer.
     func closeStatement(_ id: UInt32) {
-        var payload = ByteBuffer(bytes: [Command.closeStatement])
-        payload.writeInteger(id, endianness: .little)
-        send(payload: payload)
+        send(payload: .command(Command.closeStatement, ByteBuffer(integer: id, endianness: .little)))
     }
 
-    /// Flushes at the end of the loop's round.
-    func flushSoon(in round: FlushRound) {
-        guard !owesFlush else { return }
-        owesFlush = true
-        round.add(self)
-    }
-
-    /// The client's answer to what the database asked.
+    /// Forwards the client's response to the database's authentication challenge.
     func reply(_ payload: ByteBuffer) {
         send(payload: payload, sequence: replySequence)
     }
@@ -175,21 +166,21 @@ final class BackendConnection: ChannelInboundHandler, @unchecked Sendable {  // 
     ///
     /// - Parameter ifLost: Called instead of `then` if the connection ends first.
     func run(
-        _ payload: ByteBuffer, shape: ResponseShape, then: @escaping (InternalAnswer) -> Void,
+        _ payload: ByteBuffer, shape: ResponseShape, then: @escaping (InternalQueryResult) -> Void,
         ifLost: (() -> Void)? = nil
     ) {
-        precondition(running == nil, "two statements of the proxy at once")
-        onRunningLost = ifLost
-        running = Internal(
-            shape: shape, reader: ResponseReader(shape, capabilities: capabilities), bytes: ByteBuffer(), then: then)
+        precondition(running == nil, "two internal statements are in flight")
+        running = InternalQuery(
+            shape: shape, reader: ResponseReader(shape, capabilities: capabilities), then: then, ifLost: ifLost)
         send(payload: payload)
     }
 
-    /// A large command or file comes in many pieces, which the server may take slowly.
+    /// Set while a large command or a LOAD DATA file is being sent. The server may read it slowly, so the TCP user
+    /// timeout is suspended.
     var isStreaming = false {
         didSet {
             guard isStreaming != oldValue, let context else { return }
-            LineTuning.allowSilence(isStreaming, on: context.channel)
+            TCPKeepalive.suspendUserTimeout(isStreaming, on: context.channel)
         }
     }
 
@@ -203,10 +194,10 @@ final class BackendConnection: ChannelInboundHandler, @unchecked Sendable {  // 
         if reads { context.read() }
     }
 
-    /// Says goodbye when the server can hear it, and closes.
+    /// Sends COM_QUIT if the server is idle, and closes the connection.
     ///
-    /// - Parameter isBusy: the server runs a client's command. It looks for the end of the connection meanwhile, and takes a
-    ///   goodbye for a sign of life: GET_LOCK() would wait on for a client that is gone.
+    /// - Parameter isBusy: The server is running a client's command. It polls for a disconnect meanwhile, and would
+    ///   take COM_QUIT as a sign of life: GET_LOCK() would keep waiting for a client that is gone.
     func close(isBusy: Bool = false) {
         guard !isEnded else { return }
         if isReady, running == nil, !isBusy { send(payload: ByteBuffer(bytes: [Command.quit])) }
@@ -215,16 +206,16 @@ final class BackendConnection: ChannelInboundHandler, @unchecked Sendable {  // 
 
     func cannotConnect(_ error: any Error) { end(.cannotConnect("\(error)")) }
 
-    private func end(_ reason: BackendEnd) {
+    private func end(_ reason: BackendCloseReason) {
         guard !isEnded else { return }
         isEnded = true
         isReady = false
-        running = nil
-        onRunningLost.take()?()
-        let owner = owner
-        self.owner = nil
+        let interrupted = running.take()
+        interrupted?.ifLost?()
+        let delegate = delegate
+        self.delegate = nil
         context?.close(promise: nil)
-        if reason != .closed { owner?.backend(self, ended: reason) }
+        if reason != .closed { delegate?.backend(self, ended: reason) }
     }
 
     // MARK: The channel
@@ -237,9 +228,9 @@ final class BackendConnection: ChannelInboundHandler, @unchecked Sendable {  // 
     func channelActive(context: ChannelHandlerContext) { begin() }
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
-        if event is TLSHandler.Established { isNegotiatingTLS = false }
-        guard let told = event as? DatabaseSees else { return context.fireUserInboundEventTriggered(event) }
-        seenAddress = told.address
+        if event is TLSHandler.HandshakeCompleted { isNegotiatingTLS = false }
+        guard let source = event as? DatabaseVisibleAddress else { return context.fireUserInboundEventTriggered(event) }
+        seenAddress = source.address
     }
 
     private func begin() {
@@ -256,8 +247,7 @@ final class BackendConnection: ChannelInboundHandler, @unchecked Sendable {  // 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         guard !isEnded else { return }
         var bytes = unwrapInboundIn(data)
-        if var held = pending {
-            pending = nil
+        if var held = pending.take() {
             held.writeBuffer(&bytes)
             bytes = held
         }
@@ -268,37 +258,37 @@ final class BackendConnection: ChannelInboundHandler, @unchecked Sendable {  // 
             } else if running != nil {
                 receiveInternal(&bytes)
             } else {
-                owner?.backend(self, received: &bytes)
+                delegate?.backend(self, received: &bytes)
             }
             if bytes.readableBytes == before { break }
         }
         if bytes.readableBytes > 0, !isEnded { pending = bytes }
     }
 
-    func channelReadComplete(context: ChannelHandlerContext) { owner?.backendPaused(self) }
-    func channelWritabilityChanged(context: ChannelHandlerContext) { owner?.backendWritabilityChanged(self) }
+    func channelReadComplete(context: ChannelHandlerContext) { delegate?.backendReadComplete(self) }
+    func channelWritabilityChanged(context: ChannelHandlerContext) { delegate?.backendWritabilityChanged(self) }
     func channelInactive(context: ChannelHandlerContext) { end(.lost("the server closed the connection")) }
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        end(isNegotiatingTLS ? .said(.withoutTLS("\(error)"), atLogin: true) : .lost("\(error)"))
+        end(isNegotiatingTLS ? .serverError(.withoutTLS("\(error)"), atLogin: true) : .lost("\(error)"))
     }
 
-    /// The server's own words for an account that does not fit the address it is used from.
+    /// Fails the login with "Access denied", because the proxy's address matches a different account than the client's.
     private func refuseAddress(_ address: String) {
         end(
-            .said(
+            .serverError(
                 ServerError(
                     code: 1045, sqlState: "28000",
-                    message: "Access denied: the database would see the proxy's address \(address), to which another "
-                        + "account belongs than to the client's; allow the account from both, and no other"),
+                    message: "Access denied: the database would see the proxy's address \(address), which matches "
+                        + "another account than the client's address; let the same account match both"),
                 atLogin: true))
     }
 
     private func receiveLogin(_ bytes: inout ByteBuffer) {
         if header == nil, let address = visibleAddress, login.greeting == nil,
-            owner?.mayLogIn(from: address) == false
+            delegate?.mayLogIn(from: address) == false
         {
-            // The server has greeted, and reads a header before the answer as well as before that.
-            header = owner?.header(for: self.address)
+            // MariaDB still accepts a PROXY header between its greeting and the handshake response.
+            header = delegate?.header(for: self.address)
             guard header != nil else { return refuseAddress(address) }
             begin()
         }
@@ -307,62 +297,55 @@ final class BackendConnection: ChannelInboundHandler, @unchecked Sendable {  // 
                 switch login.receive(packet) {
                 case .send(let payload, let sequence):
                     send(payload: payload, sequence: sequence)
-                case .encrypt(let request, let sequence): return encrypt(request, sequence, rest: bytes)
+                case .encrypt(let request, let response, let sequence):
+                    return encrypt(request, response, sequence, rest: bytes)
                 case .ask(let payload, let sequence):
                     replySequence = sequence
-                    owner?.backend(self, asks: payload)
+                    delegate?.backend(self, asks: payload)
                 case .loggedIn:
                     isReady = true
-                    owner?.backendLoggedIn(self)
-                case .refused(let error): return end(.said(error, atLogin: true))
+                    delegate?.backendLoggedIn(self)
+                case .refused(let error): return end(.serverError(error, atLogin: true))
                 case .broken(let reason): return end(.cannotConnect(reason))
                 }
             }
         } catch { end(.lost("\(error)")) }
     }
 
-    private func encrypt(_ request: ByteBuffer, _ sequence: UInt8, rest: ByteBuffer) {
-        // A server says nothing more before the handshake; what is there was put in by somebody else.
+    private func encrypt(_ request: ByteBuffer, _ response: ByteBuffer, _ sequence: UInt8, rest: ByteBuffer) {
+        // A server sends nothing between its greeting and the TLS handshake, so any such bytes were injected.
         guard let tls, let context, rest.readableBytes == 0 else { return end(.lost("bytes before TLS")) }
         send(payload: request, sequence: sequence)
         isNegotiatingTLS = true
-        do { try tls.encrypt(context, to: address) } catch { return end(.said(.withoutTLS("\(error)"), atLogin: true)) }
-        send(payload: login.encrypted(), sequence: sequence &+ 1)
+        do { try tls.encrypt(context, to: address) } catch {
+            return end(.serverError(.withoutTLS("\(error)"), atLogin: true))
+        }
+        send(payload: response, sequence: sequence &+ 1)
     }
 
     private func receiveInternal(_ bytes: inout ByteBuffer) {
-        guard var now = running else { return }
-        running = nil
-        var isDone = false
+        guard var query = running.take() else { return }
         var broken: String?
         let taken = bytes.withUnsafeReadableBytes { view in
             var position = 0
             while true {
-                let (end, event) = now.reader.scan(view, from: position)
+                let (end, event) = query.reader.scan(view, from: position)
                 position = end
                 guard let event else { break }
                 if case .broken(let reason) = event { broken = reason }
-                if case .wantsFile = event { broken = "a request for a file" }
-                if broken != nil || now.reader.isEnded { break }
+                if case .wantsFile = event { broken = "a LOAD DATA LOCAL request" }
+                if broken != nil || query.reader.isEnded { break }
             }
             return position
         }
-        if let part = bytes.readSlice(length: taken) { now.bytes.writeImmutableBuffer(part) }
-        isDone = now.reader.isEnded
-        if let broken { return end(.lost("an answer to the proxy makes no sense: \(broken)")) }
-        guard now.bytes.readableBytes <= Self.internalBytesMax else { return end(.lost("an answer that is too long")) }
-        guard isDone else {
-            running = now
-            return
+        if let part = bytes.readSlice(length: taken) { query.bytes.writeImmutableBuffer(part) }
+        running = query
+        if let broken { return end(.lost("malformed response to an internal statement: \(broken)")) }
+        guard query.bytes.readableBytes <= Self.internalBytesMax else {
+            return end(.lost("the response to an internal statement is too large"))
         }
-        onRunningLost = nil
-        now.then(InternalAnswer(now.bytes, shape: now.shape, capabilities: capabilities))
-    }
-}
-
-extension BackendConnection: FlushOwner {
-    func flushNow() {
-        owesFlush = false
-        flush()
+        guard query.reader.isEnded else { return }
+        running = nil
+        query.then(.decode(query.bytes, shape: query.shape, capabilities: capabilities))
     }
 }

@@ -1,75 +1,70 @@
-import Logging
 import MariaDBWire
 import NIOCore
 
-/// Connections to databases whose clients are gone, for the next clients (`proxy.pool`). Confined to its event loop.
+/// Keeps the database connections of disconnected clients for reuse (`proxy.pool`). Confined to its event loop.
 ///
-/// One is reset when its client goes, so that no lock or transaction outlives it, and the next client logs in on it by
-/// COM_CHANGE_USER: the server itself makes it a fresh session of that account. What is saved is connecting, a tunnel's handshakes and the
-/// server's thread.
-final class BackendPool: BackendOwner, @unchecked Sendable {  // all state is confined to the loop
-    private struct Parked {
+/// A connection is reset when its client disconnects, so that no lock or transaction outlives the client. The next
+/// client logs in with COM_CHANGE_USER, which makes the server start a fresh session for that account. Reuse saves
+/// connecting, a tunnel's handshakes and starting a server thread.
+final class BackendPool: BackendConnectionDelegate, @unchecked Sendable {  // all state is confined to the loop
+    private struct IdleConnection {
         var connection: BackendConnection
-        var expiry: Scheduled<Void>
+        /// Nil while the connection's COM_RESET_CONNECTION is in flight.
+        var expiry: Scheduled<Void>?
     }
 
-    /// How long one is kept without a client.
+    /// How long an idle connection stays in the pool.
     static let lifetime = TimeAmount.seconds(60)
 
     private let connectionsMax: Int
     private let eventLoop: any EventLoop
-    /// The one that came last is at the end and goes first.
-    private var parked: [Parked] = []
-    /// Being reset.
-    private var resetting: [ObjectIdentifier: BackendConnection] = [:]
+    /// The idle connections, reused last in, first out.
+    private var idle: [IdleConnection] = []
     private var isClosed = false
 
-    /// - Parameter connectionsMax: 0 for none: everything that is offered is closed.
+    /// - Parameter connectionsMax: The pool's capacity; 0 disables pooling.
     init(connectionsMax: Int, on eventLoop: any EventLoop) {
         self.connectionsMax = connectionsMax
         self.eventLoop = eventLoop
     }
 
-    var count: Int { parked.count }
+    var count: Int { idle.count { $0.expiry != nil } }
 
-    /// Takes over a connection that its client's session has no more use for.
+    /// Takes over a connection that its session no longer needs.
     ///
-    /// - Returns: false when there is no room; it stays the caller's.
+    /// - Returns: False if the pool is full or the connection is not reusable. The caller then still owns it.
     func offer(_ connection: BackendConnection) -> Bool {
-        guard !isClosed, parked.count + resetting.count < connectionsMax, connection.isReusable else { return false }
-        connection.hand(to: self)
-        resetting[ObjectIdentifier(connection)] = connection
+        guard !isClosed, idle.count < connectionsMax, connection.isReusable else { return false }
+        connection.setDelegate(self)
+        idle.append(IdleConnection(connection: connection))
         connection.run(ByteBuffer(bytes: [Command.resetConnection]), shape: .onePacket) { [self] answer in
-            guard resetting.removeValue(forKey: ObjectIdentifier(connection)) != nil else { return }
+            guard let index = idle.lastIndex(where: { $0.connection === connection }) else { return }
+            idle.remove(at: index)
             if case .error = answer { return connection.close() }
             let expiry = eventLoop.scheduleTask(in: Self.lifetime) { [weak self] in
                 guard let self else { return }
                 self.discard { $0 === connection }
             }
-            parked.append(Parked(connection: connection, expiry: expiry))
+            idle.append(IdleConnection(connection: connection, expiry: expiry))
         }
         return true
     }
 
-    /// One to log in on; it is the caller's from now on.
+    /// Removes a matching idle connection from the pool and passes ownership to the caller.
     func take(where fits: (BackendConnection) -> Bool) -> BackendConnection? {
-        guard let index = parked.lastIndex(where: { fits($0.connection) }) else { return nil }
-        let one = parked.remove(at: index)
-        one.expiry.cancel()
-        return one.connection
+        guard let index = idle.lastIndex(where: { $0.expiry != nil && fits($0.connection) }) else { return nil }
+        let entry = idle.remove(at: index)
+        entry.expiry?.cancel()
+        return entry.connection
     }
 
-    /// Closes those that are of no use any more.
+    /// Closes the pooled connections that match the predicate.
     func discard(where isUseless: (BackendConnection) -> Bool) {
-        let useless = parked.filter { isUseless($0.connection) }
-        parked.removeAll { isUseless($0.connection) }
-        for one in useless {
-            one.expiry.cancel()
-            one.connection.close()
-        }
-        for connection in Array(resetting.values) where isUseless(connection) {
-            resetting[ObjectIdentifier(connection)] = nil
-            connection.close()
+        let useless = idle.filter { isUseless($0.connection) }
+        idle.removeAll { isUseless($0.connection) }
+        for entry in useless {
+            entry.expiry?.cancel()
+            entry.connection.close()
         }
     }
 
@@ -78,21 +73,20 @@ final class BackendPool: BackendOwner, @unchecked Sendable {  // all state is co
         discard { _ in true }
     }
 
-    // MARK: BackendOwner
+    // MARK: BackendConnectionDelegate
 
     func mayLogIn(from address: String) -> Bool { false }
-    func header(for address: BackendAddress) -> ProxyHeader? { nil }
+    func header(for address: BackendAddress) -> ProxyProtocolHeader? { nil }
     func backend(_ backend: BackendConnection, asks payload: ByteBuffer) { discard { $0 === backend } }
     func backendLoggedIn(_ backend: BackendConnection) {}
-    /// Nothing was asked: the server says goodbye.
+    /// Data on an idle connection can only be the error with which the server disconnects.
     func backend(_ backend: BackendConnection, received bytes: inout ByteBuffer) {
         bytes.moveReaderIndex(to: bytes.writerIndex)
         discard { $0 === backend }
     }
-    func backendPaused(_ backend: BackendConnection) {}
+    func backendReadComplete(_ backend: BackendConnection) {}
     func backendWritabilityChanged(_ backend: BackendConnection) {}
-    func backend(_ backend: BackendConnection, ended reason: BackendEnd) {
-        resetting[ObjectIdentifier(backend)] = nil
+    func backend(_ backend: BackendConnection, ended reason: BackendCloseReason) {
         discard { $0 === backend }
     }
 }

@@ -1,36 +1,36 @@
 import MariaDBWire
 import NIOCore
 
-/// Puts packets for a client into frames.
+/// Packs the packets for a client into compressed frames.
 ///
-/// A packet of up to 16 MB comes whole in one frame, as many small ones as are there together, and a header is never cut: clients rely on
-/// more of what servers do than the protocol says (Connector/Python puts no more than two frames together). So of a large packet the
-/// compressed bytes are held until its end, 16 MB at most; nothing else is.
+/// A packet of up to 16 MB stays in one frame, small packets share a frame, and a header is never split. Clients rely
+/// on this server behaviour although the protocol does not promise it (Connector/Python joins at most two frames). So
+/// the compressed bytes of a large packet, 16 MB at most, are buffered until it ends; nothing else is.
 struct CompressedFrameEncoder {
     private enum State {
         case header
         case small(left: Int)
-        case large(left: Int, LargeFrame)
+        case large(left: Int, LargeFrameCompressor)
     }
 
-    private let tools: CompressionTools
+    private let tools: ZlibStreamPool
     private var state = State.header
-    /// A header that has not come whole.
+    /// The bytes of an incomplete packet header.
     private var header = ByteBuffer()
-    /// Packets for the next frame; the first ``wholeBytes`` are whole ones.
+    /// Uncompressed packets for the next frame. The first ``wholeBytes`` bytes are complete packets.
     private var plain = ByteBuffer()
     private var wholeBytes = 0
 
-    init(tools: CompressionTools) { self.tools = tools }
+    init(tools: ZlibStreamPool) { self.tools = tools }
 
-    /// Whether no packet has been begun that has not ended.
+    /// Whether the output is at a packet boundary.
     var isBetweenPackets: Bool {
         if case .header = state { return header.readableBytes == 0 }
         return false
     }
 
-    /// Takes bytes of a stream of packets; `emit` gets frames that are full.
-    mutating func append(_ bytes: ByteBuffer, _ numbers: inout FrameNumbers, emit: (ByteBuffer) -> Void) {
+    /// Appends bytes of a packet stream, and passes each full frame to `emit`.
+    mutating func append(_ bytes: ByteBuffer, _ numbers: inout FrameSequenceNumbers, emit: (ByteBuffer) -> Void) {
         var bytes = bytes
         while bytes.readableBytes > 0 {
             switch state {
@@ -50,28 +50,28 @@ struct CompressedFrameEncoder {
                 frame.append(part)
                 if frame.plainLeft == 0 { emit(frame.end(number: numbers.takeNext())) }
                 let rest = left - count
-                let next = frame.plainLeft > 0 || rest == 0 ? frame : LargeFrame(plainBytes: rest, tools)
+                let next = frame.plainLeft > 0 || rest == 0 ? frame : LargeFrameCompressor(plainBytes: rest, tools)
                 become(.large(left: rest, next))
             }
         }
     }
 
-    /// Gives the whole packets that there are.
-    mutating func flush(_ numbers: inout FrameNumbers, emit: (ByteBuffer) -> Void) {
+    /// Emits a frame with all complete packets that are buffered.
+    mutating func flush(_ numbers: inout FrameSequenceNumbers, emit: (ByteBuffer) -> Void) {
         guard wholeBytes > 0, let packets = plain.readSlice(length: wholeBytes) else { return }
         emit(frame(packets, number: numbers.takeNext()))
         wholeBytes = 0
-        // An idle client holds nothing.
+        // Release the buffer, so that an idle client holds no memory.
         plain = plain.readableBytes == 0 ? ByteBuffer() : ByteBuffer(bytes: plain.readableBytesView)
     }
 
-    private mutating func begin(_ numbers: inout FrameNumbers, _ emit: (ByteBuffer) -> Void) {
+    private mutating func begin(_ numbers: inout FrameSequenceNumbers, _ emit: (ByteBuffer) -> Void) {
         let count =
             Int(header.getInteger(at: header.readerIndex, endianness: .little, as: UInt32.self) ?? 0) & 0xFF_FFFF
         let all = PacketFraming.headerBytes + count
         if plain.readableBytes + all > CompressedFraming.plainBytesPerFrame { flush(&numbers, emit: emit) }
         if all > CompressedFraming.plainBytesPerFrame {
-            let frame = LargeFrame(plainBytes: all, tools)
+            let frame = LargeFrameCompressor(plainBytes: all, tools)
             frame.append(header)
             become(.large(left: count, frame))
         } else {
@@ -92,35 +92,29 @@ struct CompressedFrameEncoder {
 
     private func frame(_ packets: ByteBuffer, number: UInt8) -> ByteBuffer {
         let count = packets.readableBytes
-        var frame = ByteBuffer()
-        let isCompressed =
-            count >= CompressedFraming.compressedBytesMin
-            && tools.compress(packets) { bytes in
-                frame.reserveCapacity(CompressedFraming.headerBytes + bytes.count)
-                frame.writeCompressedHeader(length: bytes.count, number: number, plainBytes: count)
-                frame.writeBytes(bytes)
-            }
-        if !isCompressed {
-            frame.writeCompressedHeader(length: count, number: number, plainBytes: 0)
-            frame.writeImmutableBuffer(packets)
-        }
+        let compressed = count >= CompressedFraming.compressedBytesMin ? tools.compress(packets) : nil
+        let body = compressed ?? packets
+        var frame = ByteBufferAllocator().buffer(capacity: CompressedFraming.headerBytes + body.readableBytes)
+        frame.writeCompressedHeader(
+            length: body.readableBytes, number: number, plainBytes: compressed == nil ? 0 : count)
+        frame.writeImmutableBuffer(body)
         return frame
     }
 }
 
-/// A frame for a packet that does not come at once.
-final class LargeFrame {
-    /// What zlib makes of this is never longer than a frame may be.
+/// A frame for one large packet, compressed incrementally as the packet arrives.
+final class LargeFrameCompressor {
+    /// The most input for which zlib's worst-case output still fits in a frame.
     static let plainBytesMax = CompressedFraming.payloadBytesMax - (64 << 10)
 
     private let plainBytes: Int
     private(set) var plainLeft: Int
-    private let tools: CompressionTools
+    private let tools: ZlibStreamPool
     private let deflater: Deflater
     private var output = ByteBuffer()
 
-    /// - Parameter plainBytes: what is to come; the frame takes what it can of it.
-    init(plainBytes: Int, _ tools: CompressionTools) {
+    /// - Parameter plainBytes: The remaining length of the packet. The frame takes at most ``plainBytesMax`` of it.
+    init(plainBytes: Int, _ tools: ZlibStreamPool) {
         self.plainBytes = min(plainBytes, Self.plainBytesMax)
         plainLeft = self.plainBytes
         self.tools = tools
@@ -128,14 +122,14 @@ final class LargeFrame {
         output.writeCompressedHeader(length: 0, number: 0, plainBytes: 0)
     }
 
-    /// - Parameter part: no more than ``plainLeft``.
+    /// - Parameter part: The next bytes to compress, at most ``plainLeft``.
     func append(_ part: ByteBuffer) {
         plainLeft -= part.readableBytes
         part.withUnsafeReadableBytes { deflater.append($0, isLast: plainLeft == 0, to: &output) }
     }
 
     func end(number: UInt8) -> ByteBuffer {
-        tools.giveBack(deflater)
+        tools.release(deflater)
         var header = ByteBuffer()
         header.writeCompressedHeader(
             length: output.readableBytes - CompressedFraming.headerBytes, number: number, plainBytes: plainBytes)

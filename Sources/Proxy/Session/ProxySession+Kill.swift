@@ -2,35 +2,36 @@ import MariaDBWire
 import NIOCore
 import Statements
 
-/// KILL by the number of a proxy's greeting, or by that of the leader's database, wherever the session's statement runs.
+/// Routes a KILL to the server that runs the victim's statement. The id may be a proxy's connection id or the leader's
+/// thread id.
 extension ProxySession {
-    /// Where a session can be killed.
-    struct Target: Sendable {
+    /// The database thread that a KILL must address.
+    struct KillTarget: Sendable {
         var threadID: UInt32
         var address: BackendAddress
         var isReplica: Bool
         var epoch: UInt64
     }
 
-    struct Kill {
-        /// To the victim's own server: elsewhere the number is another client's. It is used for this only, since the killer's
-        /// session may be in a transaction, or at other servers.
+    struct PendingKill {
+        /// A connection to the victim's server, since thread ids are per server. It is dedicated to the KILL, because
+        /// the killer's session may be in a transaction, or on other servers.
         var connection: BackendConnection
         var payload: ByteBuffer
-        /// For KILL CONNECTION: the session that ends when the server has taken it.
+        /// For KILL CONNECTION: the session to close once the server has accepted the statement.
         var victim: ProxySession?
     }
 
     func kill(query: Bool, id: UInt64) {
         guard machine.current != nil else { return }
-        guard let id = UInt32(exactly: id) else { return tell { $0.passKill() } }
+        guard let id = UInt32(exactly: id) else { return drive { $0.passKill() } }
         worker.shared.find(id, on: eventLoop).whenComplete { [self] result in
             guard machine.phase == .ready, machine.current != nil else { return }
             if case .success(let found?) = result {
                 if !found.target.isReplica, found.target.threadID == id {
-                    // The leader understands the statement as it is.
+                    // The id is the leader's own thread id, so the KILL needs no rewriting.
                     if !query, found.session !== self { found.session.eventLoop.execute { found.session.expectKill() } }
-                    return tell { $0.passKill() }
+                    return drive { $0.passKill() }
                 }
                 return kill(at: found.target, victim: query ? nil : found.session)
             }
@@ -38,7 +39,7 @@ extension ProxySession {
         }
     }
 
-    /// Other members' proxies may have the session.
+    /// Looks for the KILL's victim on the other members' proxies.
     private func findElsewhere(_ question: SessionQuestion) {
         let proxy = ProxyConnectionID.proxy(of: question.connection)
         let promise = eventLoop.makePromise(of: (SessionLocation, BackendAddress?)?.self)
@@ -46,88 +47,83 @@ extension ProxySession {
         promise.futureResult.whenComplete { [self] result in
             guard machine.phase == .ready, machine.current != nil else { return }
             if case .success(let found?) = result, let target = target(found.0, found.1) { return kill(at: target) }
-            // A database's own number can also be that of a connection without a proxy.
-            if proxy == nil { return tell { $0.passKill() } }
+            // A database thread id may also belong to a direct connection that bypasses the proxies.
+            if proxy == nil { return drive { $0.passKill() } }
             finishKill(1094, "Unknown thread id: \(question.connection)")
         }
     }
 
-    private func target(_ location: SessionLocation, _ replica: BackendAddress?) -> Target? {
+    private func target(_ location: SessionLocation, _ replica: BackendAddress?) -> KillTarget? {
         if location.isAtLeader {
             return view.leader.map {
-                Target(threadID: location.thread, address: $0.address, isReplica: false, epoch: $0.epoch)
+                KillTarget(threadID: location.thread, address: $0.address, isReplica: false, epoch: $0.epoch)
             }
         }
-        return replica.map { Target(threadID: location.thread, address: $0, isReplica: true, epoch: 0) }
+        return replica.map { KillTarget(threadID: location.thread, address: $0, isReplica: true, epoch: 0) }
     }
 
-    private func kill(at target: Target, victim: ProxySession? = nil) {
-        guard let request = machine.current, let range = request.summary.idRange, let text = request.text,
-            let before = text.getSlice(at: text.readerIndex, length: range.lowerBound),
-            let after = text.getSlice(
-                at: text.readerIndex + range.upperBound, length: text.readableBytes - range.upperBound)
+    private func kill(at target: KillTarget, victim: ProxySession? = nil) {
+        guard let request = machine.current, let range = request.summary.idRange
         else { return finishKill(1094, "Unknown thread id") }
         guard let connection = connection(to: target) else {
             return finishKill(1105, "The proxy can't log you in to the server of that thread to kill it")
         }
-        var payload = ByteBuffer(bytes: [Command.query])
-        payload.writeImmutableBuffer(before)
-        payload.writeString("\(target.threadID)")
-        payload.writeImmutableBuffer(after)
-        let kill = Kill(connection: connection, payload: payload, victim: victim)
-        killing = kill
+        let payload = request.payload(replacing: range, with: "\(target.threadID)")
+        let kill = PendingKill(connection: connection, payload: payload, victim: victim)
+        pendingKill = kill
         if connection.isReady { execute(kill) }
     }
 
-    private func connection(to target: Target) -> BackendConnection? {
-        guard secret == .relayed else {
+    private func connection(to target: KillTarget) -> BackendConnection? {
+        guard login.secret == .relayed else {
             let connection = open(target.address, isReplica: target.isReplica, epoch: target.epoch)
             return connection?.isEnded == false ? connection : nil
         }
-        // Only the client itself could log in again.
+        // With relayed authentication the proxy cannot open another connection.
         guard let leader, leader.isReady, !leader.isRunning, leader.address == target.address else { return nil }
         return leader
     }
 
-    func execute(_ kill: Kill) {
+    func execute(_ kill: PendingKill) {
         if let victim = kill.victim { victim.eventLoop.execute { victim.expectKill() } }
         kill.connection.run(kill.payload, shape: .results) { [self] answer in
-            killing = nil
+            pendingKill = nil
             if kill.connection !== leader { kill.connection.close() }
-            if case .error(let error) = answer { return carryOut(machine.finish(.error(error))) }
+            if case .error(let error) = answer { return perform(machine.finish(.error(error))) }
             if let victim = kill.victim { victim.eventLoop.execute { victim.killed() } }
-            carryOut(machine.finish(.ok))
+            perform(machine.finish(.ok))
         }
     }
 
-    /// It is not repeated: after a restart of the server the number may be another client's.
-    func killFailed(_ reason: BackendEnd) {
-        killing = nil
-        if case .said(let error, _) = reason { return carryOut(machine.finish(.error(error))) }
+    /// Reports a lost KILL connection. There is no retry: after a server restart the thread id may be another client's.
+    func killFailed(_ reason: BackendCloseReason) {
+        pendingKill = nil
+        if case .serverError(let error, _) = reason { return perform(machine.finish(.error(error))) }
         finishKill(1105, "The connection for KILL was lost: \(reason)")
     }
 
     private func finishKill(_ code: UInt16, _ message: String) {
-        carryOut(machine.finish(.error(code, "HY000", message)))
+        perform(machine.finish(.error(code, "HY000", message)))
     }
 
-    /// If its connection ends now, it was killed, and the client's ends with it.
+    /// For a grace period, treats the loss of a database connection as a KILL, which closes the client's connection
+    /// too.
     func expectKill() {
         isKilled = true
         eventLoop.scheduleTask(in: Self.grace) { [weak self] in self?.isKilled = false }
     }
 
-    /// A server has taken the KILL: the client's connection ends, whatever becomes of the server's. One under way is given
-    /// the time to bring the server's own words.
+    /// Closes the client's connection after a server has accepted a KILL for it. A command in flight gets a grace
+    /// period to deliver the server's error.
     func killed() {
-        guard answering != nil else { return close() }
+        guard activeBackend != nil else { return close() }
         isKilled = true
         eventLoop.scheduleTask(in: Self.grace) { [weak self] in self?.close() }
     }
 
-    var killTarget: Target? {
-        (answering ?? leader ?? replica).map {
-            Target(threadID: $0.threadID, address: $0.address, isReplica: $0.isReplica, epoch: $0.epoch)
+    var killTarget: KillTarget? {
+        (activeBackend ?? leader ?? replica).map {
+            KillTarget(threadID: $0.threadID, address: $0.address, isReplica: $0.isReplica, epoch: $0.epoch)
         }
     }
 }

@@ -5,39 +5,58 @@ import NIOCore
 import Statements
 import TLS
 
+/// What the proxy knows about a client from its connection and its login.
+struct ClientLoginState {
+    let salt = NativePassword.makeSalt()
+    var decoder = PacketDecoder(payloadBytesMax: ProxySession.loginBytesMax)
+    /// The sequence number of the next login packet to the client.
+    var sequence: UInt8 = 0
+    var handshake: HandshakeResponse?
+    var secret = BackendCredential.empty
+    /// The SHA-256 of the certificate that the client was shown; nil without TLS.
+    var certificateFingerprint: [UInt8]?
+    var isEncrypted: Bool { certificateFingerprint != nil }
+    /// The client's address and the proxy's, or those of a PROXY header. Nil without TCP.
+    var ends: ConnectionEndpoints?
+    /// True until the client's first bytes were checked for a PROXY header.
+    var mayGetProxyHeader = true
+    /// The accounts with the client's user name, and the host pattern of the one that matched.
+    var accounts: [ProxyAccount] = []
+    var accountHost = ""
+
+    var clientAddress: String { ends?.source.description ?? "localhost" }
+}
+
 /// The client's login: greeted by the proxy, checked against the accounts of the cluster, then repeated at a database.
 extension ProxySession {
-    /// A client that says nothing keeps its place for `loginTimeout` only.
-    func limitLogin() {
-        loginDeadline?.cancel()
-        loginDeadline = eventLoop.scheduleTask(in: worker.configuration.loginTimeout) { [weak self] in
+    /// Closes the connection unless the client logs in within `loginTimeout`.
+    func startLoginTimeout() {
+        timers.loginDeadline?.cancel()
+        timers.loginDeadline = eventLoop.scheduleTask(in: worker.configuration.loginTimeout) { [weak self] in
             guard let self, machine.phase != .ready else { return }
             close()
         }
     }
 
     func greet() {
-        var payload = ByteBuffer()
-        var greeting = HandshakeV10(
-            serverVersion: worker.serverVersion, connectionID: connectionID, salt: salt,
+        let greeting = HandshakeV10(
+            serverVersion: worker.shared.serverVersion, connectionID: connectionID, salt: login.salt,
             capabilities: worker.configuration.tls == nil ? Self.capabilities : Self.capabilities.union(.tls),
             plugin: NativePassword.plugin)
-        greeting.characterSet = 45
-        greeting.write(to: &payload)
-        answer(payload, sequence: 0)
-        sequence = 1
+        answer(greeting.payload, sequence: 0)
+        login.sequence = 1
     }
 
-    /// What MariaDB 10.11 offers, without what the proxy carries only with a certificate (TLS).
+    /// The capabilities of MariaDB 10.11, except TLS, which is added if the proxy has a certificate.
     static let capabilities = Capabilities(rawValue: 0x81FF_F7FE)
         .union([.progress, .bulkExecute, .extendedMetadata, .cachedMetadata])
         .subtracting(.tls)
 
     func receiveLogin() {
-        guard !isFirst || takeProxyHeader() else { return }
+        guard !login.mayGetProxyHeader || takeProxyHeader() else { return }
         do throws(WireError) {
-            guard let packet = try decoder.next(from: &input) else { return }
-            sequence = packet.sequence &+ 1
+            guard let packet = try login.decoder.next(from: &input) else { return }
+            login.sequence = packet.sequence &+ 1
             switch machine.phase {
             case .switching: check(reply: Array(buffer: packet.payload))
             case .relaying:
@@ -49,47 +68,43 @@ extension ProxySession {
     }
 
     private func receiveHello(_ payload: ByteBuffer) throws(WireError) {
-        if !isEncrypted, asksForTLS(payload) { return encrypt() }
-        guard isEncrypted || !worker.configuration.requiresTLS else {
+        if !login.isEncrypted, HandshakeResponse.isTLSRequest(payload) { return encrypt() }
+        guard login.isEncrypted || !worker.configuration.requiresTLS else {
             return refuse(
                 3159, "HY000", "Connections using insecure transport are prohibited (proxy.tls_required)")
         }
         var response = try HandshakeResponse(payload)
         response.capabilities = response.capabilities.intersection(Self.capabilities.union(.longPassword))
         take(response)
-        if response.plugin == nil || response.plugin == NativePassword.plugin {
-            check(reply: response.authentication)
-        } else {
-            askForNative()
-        }
+        authenticate(plugin: response.plugin, reply: response.authentication)
     }
 
-    /// Takes in what the client says of itself.
+    /// Stores the client's handshake response and derives the session's initial settings from it.
     func take(_ response: HandshakeResponse) {
-        hello = response
+        login.handshake = response
         machine.tracking.isEnabled = response.capabilities.contains(.sessionTracking)
         machine.settings.schema = response.database
         machine.settings.ignoresSpace = response.capabilities.contains(.ignoreSpace)
         machine.characterSet = response.characterSet
     }
 
-    func askForNative() {
+    /// Checks a `mysql_native_password` scramble, or asks a client that chose another plugin to switch.
+    private func authenticate(plugin: String?, reply: [UInt8]) {
+        if plugin == nil || plugin == NativePassword.plugin { return check(reply: reply) }
         machine.phase = .switching
-        var request = ByteBuffer()
-        AuthenticationSwitch(plugin: NativePassword.plugin, data: salt).write(to: &request)
-        answer(request, sequence: sequence)
+        answer(AuthenticationSwitch(plugin: NativePassword.plugin, data: login.salt).payload, sequence: login.sequence)
     }
 
-    /// Looks the account up and decides; a refusal is checked once against what the database says now.
+    /// Authenticates the client against the cached accounts. A refusal is checked once more against freshly read ones.
     func check(reply: [UInt8], fresh: Bool = false) {
-        guard let hello else { return close() }
+        guard let handshake = login.handshake else { return close() }
         machine.phase = .checking
-        if let known = worker.accounts.recent(named: hello.user, fresh: fresh, at: eventLoop.now) {
+        if let known = worker.accounts.recent(named: handshake.user, fresh: fresh, at: eventLoop.now) {
             return decide(known, isFresh: fresh, reply: reply)
         }
         let promise = eventLoop.makePromise(of: [ProxyAccount].self)
         promise.completeWithTask { [accounts = worker.accounts] in
-            try await accounts.accounts(named: hello.user, fresh: fresh)
+            try await accounts.accounts(named: handshake.user, fresh: fresh)
         }
         promise.futureResult.whenComplete { [self] result in
             guard machine.phase == .checking else { return }
@@ -102,26 +117,27 @@ extension ProxySession {
         }
     }
 
-    /// - Parameter isFresh: a refusal by accounts that are not is looked at once more.
+    /// - Parameter isFresh: Whether the accounts were just reloaded. If not, a refusal reloads them and retries.
     private func decide(_ found: [ProxyAccount], isFresh: Bool, reply: [UInt8]) {
-        let user = hello?.user ?? ""
+        let user = login.handshake?.user ?? ""
         let decision = LoginDecision.make(
-            accounts: found, user: user, address: clientAddress, resolvesLoopback: worker.resolvesLoopback,
-            reply: reply, salt: salt)
+            accounts: found, user: user, address: login.clientAddress,
+            resolvesLoopback: worker.configuration.resolvesLoopback,
+            reply: reply, salt: login.salt)
         if decision == .denied, !isFresh { return check(reply: reply, fresh: true) }
-        accounts = found
-        let own = account(from: clientAddress)
-        accountHost = own?.host ?? ""
+        login.accounts = found
+        let own = account(from: login.clientAddress)
+        login.accountHost = own?.host ?? ""
         if decision == .denied || decision == .locked { worker.counters.loginsRefused += 1 }
-        let denied = "Access denied for user '\(user.prefix(80))'@'\(clientAddress)'"
-        if decision != .denied, let own, let reason = transportObstacle(own) {
+        let denied = "Access denied for user '\(user.prefix(80))'@'\(login.clientAddress)'"
+        if decision != .denied, let own, let reason = transportViolation(own) {
             return refuse(1045, "28000", "\(denied): \(reason)")
         }
         switch decision {
         case .accepted(let secret): connectAtLogin(secret)
-        case .denied: refuseGuess("\(denied) (using password: \(reply.isEmpty ? "NO" : "YES"))")
+        case .denied: refuseWrongPassword("\(denied) (using password: \(reply.isEmpty ? "NO" : "YES"))")
         case .locked: refuse(4151, "HY000", "Access denied, this account is locked")
-        case .needs(Self.cachingSHA2) where !isEncrypted && worker.configuration.databaseTLS != nil:
+        case .needs(Self.cachingSHA2) where !login.isEncrypted && worker.configuration.databaseTLS != nil:
             refuse(1045, "28000", "\(denied): with proxy.database_tls, \(Self.cachingSHA2) needs a TLS connection")
         case .needs(let plugin) where Self.relayed.contains(plugin): connectAtLogin(.relayed)
         case .needs(let plugin):
@@ -132,18 +148,19 @@ extension ProxySession {
         }
     }
 
-    /// Why the account may not be used over this connection, as its `REQUIRE` has it. The database sees the proxy's connection only.
-    private func transportObstacle(_ account: ProxyAccount) -> String? {
+    /// Why the client's connection violates the account's `REQUIRE` clause; nil if it does not. The database cannot
+    /// check this, as it only sees the proxy's connection.
+    private func transportViolation(_ account: ProxyAccount) -> String? {
         switch account.transport {
         case .any: nil
-        case .encrypted: isEncrypted ? nil : "the account needs TLS (REQUIRE SSL)"
+        case .encrypted: login.isEncrypted ? nil : "the account needs TLS (REQUIRE SSL)"
         case .certified: "the account needs a client certificate, which does not go through the proxy"
         }
     }
 
-    /// A wrong password is logged, and its answer comes late when the address has sent many.
-    private func refuseGuess(_ message: String) {
-        let delay = worker.shared.wrongLogin(from: clientAddress, logger, message)
+    /// Logs a wrong password, and delays the error response if the address has sent many.
+    private func refuseWrongPassword(_ message: String) {
+        let delay = worker.shared.recordFailedLogin(from: login.clientAddress, logger, message)
         guard delay > .zero else { return refuse(1045, "28000", message) }
         eventLoop.scheduleTask(in: delay) { [weak self] in
             guard let self, machine.phase == .checking else { return }
@@ -153,115 +170,115 @@ extension ProxySession {
 
     private func account(from address: String) -> ProxyAccount? {
         LoginDecision.account(
-            of: accounts, user: hello?.user ?? "", address: address, resolvesLoopback: worker.resolvesLoopback)
+            of: login.accounts, user: login.handshake?.user ?? "", address: address,
+            resolvesLoopback: worker.configuration.resolvesLoopback)
     }
 
-    /// A database that is not told the client's address sees the proxy's. It must find the same account for it as for the client's: with another it would give rights
-    /// that are meant for another host.
-    func mayLogIn(from address: String) -> Bool { account(from: address)?.host == accountHost }
+    /// Without a PROXY header, the database sees the proxy's address. That must match the same account as the client's
+    /// address, or the client would get privileges meant for another host.
+    func mayLogIn(from address: String) -> Bool { account(from: address)?.host == login.accountHost }
 
-    /// Whether the database accepts this login only over TLS, however safe the way to it is.
+    /// Whether the database accepts this login only over TLS, even through a tunnel or on the same host.
     var accountNeedsTLS: Bool {
-        guard let account = account(from: clientAddress) else { return false }
-        // Such a client sends its password as it is over TLS, and encrypted by RSA otherwise. The database expects the same.
+        guard let account = account(from: login.clientAddress) else { return false }
+        // A caching_sha2_password client sends its password in clear over TLS, and RSA-encrypted otherwise. The
+        // database connection must match.
         let sendsPassword =
-            isEncrypted && secret == .relayed && account.methods.contains(.other(plugin: Self.cachingSHA2))
+            login.isEncrypted && login.secret == .relayed && account.methods.contains(.other(plugin: Self.cachingSHA2))
         return account.transport == .encrypted || sendsPassword
     }
 
-    func header(for address: BackendAddress) -> ProxyHeader? {
+    func header(for address: BackendAddress) -> ProxyProtocolHeader? {
         switch address {
-        case .local, .member: worker.configuration.databasesTakeHeaders ? ends.map { ProxyHeader(ends: $0) } : nil
+        case .local, .member:
+            worker.configuration.databasesAcceptProxyHeader ? login.ends.map { ProxyProtocolHeader(ends: $0) } : nil
         case .tcp: nil
         }
     }
 
-    var clientAddress: String { ends?.source.description ?? "localhost" }
-
-    /// Methods whose exchange can be passed on. `unix_socket` never: a database would see the agent.
+    /// The authentication plugins whose exchange can be relayed. Never `unix_socket`: the database would see the
+    /// agent's OS user.
     private static let relayed: Set<String> = ["ed25519", "parsec", cachingSHA2]
     private static let cachingSHA2 = "caching_sha2_password"
 
     // MARK: TLS
-
-    /// The request for TLS is a login that ends before the user's name.
-    private func asksForTLS(_ payload: ByteBuffer) -> Bool {
-        guard payload.readableBytes == 32,
-            let flags = payload.getInteger(at: payload.readerIndex, endianness: .little, as: UInt32.self)
-        else { return false }
-        return Capabilities(rawValue: UInt64(flags)).contains(.tls)
-    }
 
     private func encrypt() {
         guard let tls = worker.configuration.tls?.current, let context else {
             return refuse(1043, "08S01", "Bad handshake: the proxy has no certificate (proxy.tls_certificate)")
         }
         do {
-            try DirectSocket.addNearestToSocket(TLSHandler(accepting: tls.context), to: context.pipeline.syncOperations)
+            try DirectSocketWriter.addNearestToSocket(
+                TLSHandler(accepting: tls.context), to: context.pipeline.syncOperations)
         } catch { return close() }
-        certificateFingerprint = tls.fingerprint
-        // What came along unencrypted is for the TLS handshake: nothing of it may count as said inside.
+        login.certificateFingerprint = tls.fingerprint
+        // Bytes that followed the SSL request belong to the TLS handshake. They must never be treated as decrypted
+        // input.
         let rest = input
         input = ByteBuffer()
-        decoder = PacketDecoder(payloadBytesMax: Self.loginBytesMax)
+        login.decoder = PacketDecoder(payloadBytesMax: Self.loginBytesMax)
         if rest.readableBytes > 0 { context.pipeline.fireChannelRead(rest) }
     }
 
     func refuse(_ code: UInt16, _ sqlState: String, _ message: String) {
-        answer(.error(code, sqlState, message), sequence: sequence)
+        answer(.error(code, sqlState, message), sequence: login.sequence)
         close()
     }
 
     /// Logs the client in to a database.
-    private func connectAtLogin(_ secret: BackendSecret) {
-        self.secret = secret
-        // From here on the wait for a leader is bounded by its own time.
-        loginDeadline?.cancel()
+    private func connectAtLogin(_ secret: BackendCredential) {
+        login.secret = secret
+        // The wait for a leader has its own timeout.
+        timers.loginDeadline?.cancel()
         machine.phase = .connecting
         advance()
     }
 
     func loginDone(_ backend: BackendConnection) {
-        loginDeadline?.cancel()
+        timers.loginDeadline?.cancel()
         stopWaiting()
-        worker.learned(version: backend.serverVersion)
+        if let version = backend.serverVersion { worker.shared.setServerVersion(version) }
         var welcome = okPayload
-        if let certificateFingerprint, let stored = storedPassword {
+        if let fingerprint = login.certificateFingerprint, let stored = storedPassword {
             welcome.writeLengthEncodedString(
                 NativePassword.proof(
-                    stored: stored, salt: salt, certificate: certificateFingerprint))
+                    stored: stored, salt: login.salt, certificate: fingerprint))
         }
-        answer(welcome, sequence: sequence)
+        answer(welcome, sequence: login.sequence)
         if input.readableBytes == 0 { input = ByteBuffer() } else { input.discardReadBytes() }
-        if hello?.capabilities.contains(.compress) == true, compression == nil { compress() } else { pump() }
+        if login.handshake?.capabilities.contains(.compress) == true, compression == nil {
+            compress()
+        } else {
+            processInput()
+        }
     }
 
     private var storedPassword: [UInt8]? {
-        switch secret {
+        switch login.secret {
         case .digest(let digest): NativePassword.stored(passwordDigest: digest)
-        case .relayed: account(from: clientAddress)?.passwordKey
+        case .relayed: account(from: login.clientAddress)?.passwordKey
         case .empty: nil
         }
     }
 
     // MARK: Compression
 
-    /// What follows the OK of a login comes and goes in compressed frames.
+    /// Switches to the compressed protocol, which starts after the login's OK packet.
     private func compress() {
         guard let context else { return close() }
-        let handler = CompressionHandler(tools: worker.compressionTools, rest: input)
+        let handler = CompressionHandler(tools: worker.zlibStreams, rest: input)
         compression = handler
         input = ByteBuffer()
         do { try context.pipeline.syncOperations.addHandler(handler, position: .before(self)) } catch { close() }
     }
 
-    // MARK: Another user
+    // MARK: COM_CHANGE_USER
 
     /// COM_CHANGE_USER: a new login on the same connection. Its database connections are replaced.
     func changeUser(_ packet: ByteBuffer) {
         var bytes = packet
         bytes.moveReaderIndex(forwardBy: PacketFraming.headerBytes + 1)
-        guard var response = hello, let user = bytes.readNullTerminatedSlice(),
+        guard var response = login.handshake, let user = bytes.readNullTerminatedSlice(),
             let count = bytes.readInteger(as: UInt8.self), let reply = bytes.readSlice(length: Int(count)),
             let schema = bytes.readNullTerminatedSlice()
         else {
@@ -277,49 +294,45 @@ extension ProxySession {
         if response.capabilities.contains(.connectAttributes) {
             response.attributes = bytes.readableBytes > 0 ? bytes : nil
         }
-        machine = SessionMachine(worker.configuration)
-        closeUnrecorded()
+        machine = SessionStateMachine(worker.configuration)
+        closeDroppedConnections()
         take(response)
-        // MariaDB takes this flag at the first login only.
+        // MariaDB honours CLIENT_IGNORE_SPACE only at the first login.
         machine.settings.ignoresSpace = false
-        sequence = 1
-        decoder = PacketDecoder(payloadBytesMax: Self.loginBytesMax)
-        if plugin == nil || plugin == NativePassword.plugin {
-            check(reply: Array(buffer: reply))
-        } else {
-            askForNative()
-        }
+        login.sequence = 1
+        login.decoder = PacketDecoder(payloadBytesMax: Self.loginBytesMax)
+        authenticate(plugin: plugin, reply: Array(buffer: reply))
     }
 
     // MARK: The client's address
 
-    /// Takes the PROXY header that a load balancer puts before what a client sends: whose connection it really is.
+    /// Consumes the PROXY header with which a load balancer reports the client's real address.
     ///
-    /// As at MariaDB (`proxy_protocol_networks`) it may come from some networks and is refused from all others; the greeting does
-    /// not wait for it, and the time for logging in bounds it.
+    /// As with MariaDB's `proxy_protocol_networks`, only some networks may send one. The greeting does not wait for the
+    /// header, and the login timeout applies to it.
     ///
-    /// - Returns: whether to go on with what follows; otherwise more is needed, or the client was turned away.
+    /// - Returns: False if more bytes are needed, or the client was refused.
     private func takeProxyHeader() -> Bool {
         let networks = worker.configuration.proxyProtocolNetworks
-        let isWelcome = ends.map { ends in networks.contains { $0.contains(ends.source) } } ?? false
-        do throws(ProxyHeaderError) {
-            switch try ProxyHeader.read(from: &input, isWelcome: isWelcome) {
+        let isAllowed = login.ends.map { ends in networks.contains { $0.contains(ends.source) } } ?? false
+        do throws(ProxyProtocolError) {
+            switch try ProxyProtocolHeader.read(from: &input, isAllowed: isAllowed) {
             case .incomplete: return false
             case .absent: break
-            case .header(let header): ends = header.ends ?? ends
+            case .header(let header): login.ends = header.ends ?? login.ends
             }
-            isFirst = false
+            login.mayGetProxyHeader = false
             return true
         } catch {
-            let reason = isWelcome ? "\(error)" : "\(clientAddress) is not in proxy.proxy_protocol_networks"
-            worker.shared.warnOfHeader(logger, "refused a PROXY header from \(clientAddress): \(reason)")
+            let reason = isAllowed ? "\(error)" : "\(login.clientAddress) is not in proxy.proxy_protocol_networks"
+            worker.shared.warnOfHeader(logger, "refused a PROXY header from \(login.clientAddress): \(reason)")
             refuse(1043, "08S01", "Bad handshake: a PROXY header that can't be taken")
             return false
         }
     }
 
-    /// Tells a database whose connection it gets; nil when it need not know.
-    var headerForDatabases: ProxyHeader? {
-        worker.configuration.tellsClientAddress ? ends.map { ProxyHeader(ends: $0) } : nil
+    /// The PROXY header with the client's address for new database connections; nil unless configured.
+    var headerForDatabases: ProxyProtocolHeader? {
+        worker.configuration.sendsProxyHeader ? login.ends.map { ProxyProtocolHeader(ends: $0) } : nil
     }
 }

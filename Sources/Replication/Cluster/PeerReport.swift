@@ -35,7 +35,7 @@ package struct PeerReport: Codable, Sendable {
     /// Whether a client keeps its database from applying the log. If it is elected, such clients are disconnected.
     package var waitsForLock: Bool?
     /// The leader's word on how far the members have to go that are far behind, by their numbers.
-    package var catchUps: [String: CatchUp]?
+    package var catchUps: [String: CatchUpProgress]?
     /// Of a bridge's member: its site.
     package var site: BridgeSiteStatus?
     /// Of a bridge's member: whether it uses TLS for its Galera nodes.
@@ -49,7 +49,7 @@ package struct PeerReport: Codable, Sendable {
     /// The transaction at which the database stopped applying the log for good.
     package var stoppedAt: String?
     /// While its database is replaced by a copy.
-    package var rebuild: RebuildRecord?
+    package var rebuild: MemberRebuildStatus?
     /// The id of the last rebuild request that it has received, or 0. Nil in releases that acknowledge none.
     package var rebuildRequest: UInt32?
     /// When its database was last replaced by a copy.

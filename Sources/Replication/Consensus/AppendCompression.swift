@@ -12,7 +12,7 @@ import WANLink
 package struct AppendCompression: BulkPayloadConverter {
     /// How this node stores what comes.
     let codec: CompressionCodec
-    private let recent = RecentLayouts()
+    private let recent = RowLayoutCache()
 
     /// Columns of a few rows don't compress better than rows.
     static let groupBytesMin = 2 << 10
@@ -39,10 +39,10 @@ package struct AppendCompression: BulkPayloadConverter {
     private func expand(_ batches: [Batch], groups: Bool) throws(WALError) -> [[ByteBuffer]] {
         let rawBytes = batches.reduce(0) { $0 + $1.header.rawBytes }
         if groups, rawBytes >= Self.groupBytesMin {
-            return [try BatchGroup.write(batches, EventSplitter(recent: recent))]
+            return [try BatchGroup.write(batches, ColumnarEventEncoder(recent: recent))]
         }
         var expanded: [[ByteBuffer]] = []
-        for batch in batches { expanded.append([try TrimmedBatch.write(batch, EventTrimming.self)]) }
+        for batch in batches { expanded.append([try TrimmedBatch.write(batch, BinlogEventTrimmer.self)]) }
         return expanded
     }
 
@@ -57,9 +57,9 @@ package struct AppendCompression: BulkPayloadConverter {
     }
 
     private func batches(in bytes: ByteBuffer) throws(WALError) -> [Batch] {
-        if BatchGroup.hasMagic(bytes) { return try BatchGroup.read(bytes, EventJoiner.self) }
+        if BatchGroup.hasMagic(bytes) { return try BatchGroup.read(bytes, ColumnarEventDecoder.self) }
         if TrimmedBatch.hasMagic(bytes) {
-            return [try TrimmedBatch.read(bytes, bytesMax: ReplicatedLog.batchBytesMax, EventTrimming.self)]
+            return [try TrimmedBatch.read(bytes, bytesMax: ReplicatedLog.batchBytesMax, BinlogEventTrimmer.self)]
         }
         var rest = bytes
         return [try Batch(parsing: &rest, bytesMax: ReplicatedLog.batchBytesMax)]
@@ -74,9 +74,9 @@ package struct AppendCompression: BulkPayloadConverter {
     }
 }
 
-extension EventTrimming: EntryBodyTrimmer {}
-extension EventSplitter: EntryBodySplitter {}
-extension EventJoiner: EntryBodyJoiner {}
+extension BinlogEventTrimmer: EntryBodyTrimmer {}
+extension ColumnarEventEncoder: EntryBodySplitter {}
+extension ColumnarEventDecoder: EntryBodyJoiner {}
 
 extension [ByteBuffer] {
     /// All of them in one.

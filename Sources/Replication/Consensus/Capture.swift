@@ -44,7 +44,7 @@ package final class Capture: TransactionSource {
     /// What is captured and waits for its quorum.
     package var waitingCount: Int { intake.gate.waitingCount }
     package var waitingBytes: Int { intake.gate.waitingBytes }
-    package var onDefinition: (@NodeLoop (LoggedDefinition) -> Void)? {
+    package var onDefinition: (@NodeLoop (LoggedDDLStatement) -> Void)? {
         get { intake.onDefinition }
         set { intake.onDefinition = newValue }
     }

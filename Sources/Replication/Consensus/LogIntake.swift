@@ -19,7 +19,7 @@ package final class LogIntake {
     /// The connection is gone.
     package var onEnd: (@NodeLoop (_ reason: String) -> Void)?
     /// Hears of each definition that enters the log.
-    var onDefinition: (@NodeLoop (LoggedDefinition) -> Void)?
+    var onDefinition: (@NodeLoop (LoggedDDLStatement) -> Void)?
 
     /// For the next batch.
     private var gathered: [Entry] = []
@@ -128,7 +128,7 @@ package final class LogIntake {
             if let gtid = entry.gtid, entry.part == nil || entry.part == .last {
                 transactions += 1
                 recent.insert(gtid, at: lsn)
-                if entry.part == nil, let onDefinition, let definition = LoggedDefinition(entry.body) {
+                if entry.part == nil, let onDefinition, let definition = LoggedDDLStatement(entry.body) {
                     onDefinition(definition)
                 }
             }

@@ -99,8 +99,8 @@ package final class SkippedTables {
     /// - Returns: the transaction as the server can take it; nil when it can stay as it is.
     func adapted(_ events: ByteBuffer) -> ByteBuffer? {
         if !emptied.isEmpty, case .tablesDefined(let defined)? = LoggedChange(events) { emptied.subtract(defined) }
-        if remote.update(with: events) { return NeededEvents.nothing(of: events) }
-        return NeededEvents.of(events, without: remote.names.isEmpty ? emptied : emptied.union(remote.names))
+        if remote.update(with: events) { return FollowerEventFilter.noOp(replacing: events) }
+        return FollowerEventFilter.filter(events, without: remote.names.isEmpty ? emptied : emptied.union(remote.names))
     }
 }
 

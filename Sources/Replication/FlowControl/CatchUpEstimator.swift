@@ -45,18 +45,18 @@ struct CatchUpEstimator: Sendable {
     }
 
     /// Nil while the member is not behind.
-    func state(entriesLeft: UInt64) -> CatchUp? {
+    func state(entriesLeft: UInt64) -> CatchUpProgress? {
         guard let bytesAtBegin, let first = samples.first, let last = samples.last else { return nil }
         let seconds = last.at.duration(since: first.at) / .seconds(1)
         guard seconds > 0 else {
-            return CatchUp(
+            return CatchUpProgress(
                 entriesLeft: entriesLeft, bytesLeft: last.left, bytesPerSecond: 0, etaSeconds: nil,
                 bytesAtBegin: bytesAtBegin)
         }
         let rate = Double(last.confirmed - first.confirmed) / seconds
         // What is written meanwhile has to be sent too.
         let nearer = (Double(first.left) - Double(last.left)) / seconds
-        return CatchUp(
+        return CatchUpProgress(
             entriesLeft: entriesLeft, bytesLeft: last.left, bytesPerSecond: UInt64(max(0, rate)),
             etaSeconds: nearer > 1 ? Double(last.left) / nearer : nil, bytesAtBegin: bytesAtBegin)
     }

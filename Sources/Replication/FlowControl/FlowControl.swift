@@ -132,8 +132,8 @@ package final class FlowControl {
     // MARK: Peers
 
     /// Of the members that are far behind, on the leader.
-    package var catchUps: [NodeNumber: CatchUp] {
-        var result: [NodeNumber: CatchUp] = [:]
+    package var catchUps: [NodeNumber: CatchUpProgress] {
+        var result: [NodeNumber: CatchUpProgress] = [:]
         for (peer, estimator) in estimators {
             guard let match = consensus.raft.progress(of: peer)?.match else { continue }
             result[peer] = estimator.state(entriesLeft: consensus.raft.last - match)
@@ -175,7 +175,7 @@ package final class FlowControl {
     }
 }
 
-extension CatchUp {
+extension CatchUpProgress {
     /// `12,345 entries (512 MB) to go at 11 MB/s, about 46 s`
     package var description: String {
         let rate = bytesPerSecond >= 10 << 20 ? "\(bytesPerSecond >> 20) MB/s" : "\(bytesPerSecond >> 10) KB/s"

@@ -38,7 +38,7 @@ final class PeerListener: PeerConnectionOwner {
         let connection = PeerConnection(acceptedBy: self, limits: network.configuration.limits)
         try pass(connection, from: channel.remoteAddress?.ipAddress ?? "")
         do {
-            try channel.pipeline.syncOperations.addHandler(ReadsBetweenFlushes())
+            try channel.pipeline.syncOperations.addHandler(FlushReentrancyGuard())
             try network.security?.protect(accepted: channel, for: connection, allowsEnrolment: network.allowsEnrolment)
             try channel.pipeline.syncOperations.addHandler(connection)
         } catch {

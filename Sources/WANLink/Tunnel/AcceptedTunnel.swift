@@ -61,7 +61,7 @@ final class AcceptedTunnel {
     private func connected(_ channel: any Channel) {
         guard !isClosed else { return channel.close(promise: nil) }
         do {
-            try channel.pipeline.syncOperations.addHandlers(ReadsBetweenFlushes(), TunnelDatabaseHandler(self))
+            try channel.pipeline.syncOperations.addHandlers(FlushReentrancyGuard(), TunnelDatabaseHandler(self))
         } catch { return connection.refuse("its database closed the connection at once") }
         database = channel
         channel.limitReadsForTunnel()

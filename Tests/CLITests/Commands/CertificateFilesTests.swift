@@ -118,8 +118,8 @@ import WANLink
             CertificateExpiry.warning(material ?? short, now: Date(timeIntervalSinceNow: days * 86_400))
         }
         #expect(warning(0) == nil && warning(74) == nil, "the agent renews it by itself")
-        #expect(warning(75.5)?.contains("ends in 24 days") == true)
-        #expect(warning(99.5)?.contains("ends within a day") == true)
+        #expect(warning(75.5)?.contains("expires in 24 days") == true)
+        #expect(warning(99.5)?.contains("expires within a day") == true)
         #expect(warning(101)?.contains("has expired") == true)
         #expect(warning(101)?.contains("wolfscale cert issue a") == true)
         #expect(warning(3_640, of: long)?.contains("--rotate") == true)

@@ -2,7 +2,6 @@ import ArgumentParser
 import Foundation
 import Testing
 
-@testable import Agent
 @testable import CLI
 @testable import Config
 @testable import Platform

@@ -3,7 +3,6 @@ import APIModel
 import ClusterCore
 import Testing
 
-@testable import Agent
 @testable import CLI
 
 @Suite struct UpgradePlanTests {

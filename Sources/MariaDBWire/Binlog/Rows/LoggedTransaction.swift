@@ -7,9 +7,9 @@ import NIOCore
 public struct LoggedTransaction: Sendable {
     /// Nil for an event outside any transaction.
     public private(set) var gtid: GTID?
-    /// When it was written, in UTC.
+    /// When the transaction was logged, in UTC.
     public private(set) var time = ""
-    /// In the order in which they happened.
+    /// The changed rows, in binlog order.
     public private(set) var changes: [RowChange] = []
     /// DDL, and whatever else was logged as text. Statements that change no data are not among them.
     public private(set) var statements: [String] = []
@@ -20,7 +20,7 @@ public struct LoggedTransaction: Sendable {
     private var isStandalone = false
     private var hasEnded = false
 
-    /// - Parameter events: as ``TransactionSplitter`` returns them.
+    /// - Parameter events: One transaction's events, as ``TransactionSplitter`` returns them.
     public init(_ events: ByteBuffer) {
         var rest = events
         do throws(BinlogDecodingError) {
@@ -49,15 +49,9 @@ public struct LoggedTransaction: Sendable {
     }
 
     private mutating func readEvent(from rest: inout ByteBuffer) throws(BinlogDecodingError) {
-        guard let header = BinlogEventHeader(rest, at: rest.readerIndex),
-            header.length >= BinlogEventHeader.bytes + BinlogEventHeader.checksumBytes,
-            let event = rest.readSlice(length: Int(header.length))
-        else { throw BinlogDecodingError("an event is truncated") }
-        var trailer = event
-        guard var body = trailer.readSlice(length: event.readableBytes - BinlogEventHeader.checksumBytes),
-            trailer.readInteger(endianness: .little, as: UInt32.self) == EventChecksum.of(body)
-        else { throw BinlogDecodingError("an event has a wrong checksum") }
-        body.moveReaderIndex(forwardBy: BinlogEventHeader.bytes)
+        guard let next = rest.readEvent() else { throw BinlogDecodingError("an event is truncated") }
+        guard next.hasValidChecksum else { throw BinlogDecodingError("an event has a wrong checksum") }
+        let (header, event, body) = (next.header, next.bytes, next.body)
         guard gtid != nil else {
             guard let head = GTIDEvent(header: header, body: body) else {
                 throw BinlogDecodingError("\(header.type) is outside any transaction")
@@ -90,5 +84,68 @@ public struct LoggedTransaction: Sendable {
             text == "BEGIN" || text == "COMMIT" || text.hasPrefix("SAVEPOINT ")
             || MaintenanceStatement.isLogged(in: event)
         if !changesNothing { statements.append(text) }
+    }
+}
+
+/// Why binlog events cannot be decoded.
+public struct BinlogDecodingError: Error, Hashable, CustomStringConvertible {
+    public let description: String
+
+    public init(_ description: String) { self.description = description }
+}
+
+/// Splits a stream of binlog events into transactions. The stream may arrive in pieces of any size.
+///
+/// Only events that describe the file are dropped. An incomplete transaction, or an event outside any transaction, is
+/// returned too, and ``LoggedTransaction`` reports it.
+public struct TransactionSplitter: Sendable {
+    /// A transaction larger than this is truncated to its leading events.
+    public static let transactionBytesMax = 256 << 20
+    private static let eventBytesMax = 1 << 30
+
+    private var pending = ByteBuffer()
+    private var open: ByteBuffer?
+    private var isStandalone = false
+    private var isTruncated = false
+
+    public init() {}
+
+    /// - Returns: the events of each transaction that `bytes` completes.
+    public mutating func append(_ bytes: ByteBuffer) throws(BinlogDecodingError) -> [ByteBuffer] {
+        pending.discardReadBytes()
+        pending.writeImmutableBuffer(bytes)
+        var transactions: [ByteBuffer] = []
+        while let header = BinlogEventHeader(pending, at: pending.readerIndex) {
+            let length = Int(header.length)
+            guard (BinlogEvent.bytesMin...Self.eventBytesMax).contains(length)
+            else { throw BinlogDecodingError("the binary log is damaged: an event has the length \(length)") }
+            guard header.type != .startEncryption else { throw BinlogDecodingError("the binary log is encrypted") }
+            guard let event = pending.readSlice(length: length) else { break }
+            if header.type.isGroupEvent { add(event, header, to: &transactions) }
+        }
+        return transactions
+    }
+
+    /// - Returns: what remains of a transaction that the stream did not complete.
+    public mutating func finish() -> ByteBuffer? {
+        defer { self = TransactionSplitter() }
+        return open ?? (pending.readableBytes > 0 ? pending : nil)
+    }
+
+    private mutating func add(_ event: ByteBuffer, _ header: BinlogEventHeader, to transactions: inout [ByteBuffer]) {
+        if header.type == .gtid {
+            if let open { transactions.append(open) }
+            (open, isTruncated) = (ByteBuffer(), false)
+            isStandalone = GTIDEvent(event)?.flags.contains(.standalone) ?? false
+        }
+        guard let size = open?.readableBytes else { return transactions.append(event) }
+        isTruncated = isTruncated || size + event.readableBytes > Self.transactionBytesMax
+        if !isTruncated { open?.writeImmutableBuffer(event) }
+        let isLast =
+            isStandalone
+            ? header.type.endsStandaloneGroup
+            : header.type == .xid || header.type == .xaPrepare
+                || (header.type == .query && QueryEvent.isCommitOrRollback(event.readableBytesView))
+        if isLast, let complete = open.take() { transactions.append(complete) }
     }
 }
