@@ -152,7 +152,7 @@ import Testing
     }
 
     @Test func theExampleIsRight() throws {
-        let root = URL(fileURLWithPath: #filePath).deletingLastPathComponent().appendingPathComponent("../../..")
+        let root = URL(fileURLWithPath: #filePath).deletingLastPathComponent().appendingPathComponent("../..")
         let file = root.appendingPathComponent("topologies/standard-ha/proxy.toml").path
         let configuration = try ConfigurationReader.read(path: file, for: .proxy, environment: [:])
         #expect(configuration.proxy.members.count == 2 && configuration.database.user == "router")
