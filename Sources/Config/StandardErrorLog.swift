@@ -1,13 +1,8 @@
+import CoreFoundation
 import Foundation
+import Glibc
 import Logging
 import Platform
-
-#if canImport(Glibc)
-    import CoreFoundation
-    import Glibc
-#elseif canImport(Darwin)
-    import Darwin
-#endif
 
 /// Log lines on standard error, as text or as one JSON object a line; each line is one `write`, so that lines of
 /// several threads do not mix.
@@ -18,7 +13,7 @@ package struct StandardErrorLog: LogHandler {
     package var metadata: Logger.Metadata = [:]
     package var metadataProvider: Logger.MetadataProvider?
 
-    /// Makes this the handler of every logger from now on. Once a process.
+    /// Installs this handler for all loggers. Call it once per process.
     package static func bootstrap(level: Configuration.LogLevel, format: Configuration.LogFormat) {
         let level = Logger.Level(rawValue: level.rawValue) ?? .info
         LoggingSystem.bootstrap { StandardErrorLog(label: $0, format: format, logLevel: level) }
@@ -33,39 +28,22 @@ package struct StandardErrorLog: LogHandler {
         var all = metadata
         if let provided = metadataProvider?.get() { all.merge(provided) { $1 } }
         if let explicit = event.metadata { all.merge(explicit) { $1 } }
-        let time = LogTime.text(of: LogTime.now())
+        let time = LogTimestamp.text(of: LogTimestamp.now())
         let line =
             switch format {
-            case .text: LogLine.text(time: time, level: event.level, message: event.message.description, metadata: all)
+            case .text:
+                LogLineFormat.text(time: time, level: event.level, message: event.message.description, metadata: all)
             case .json:
-                LogLine.json(
+                LogLineFormat.json(
                     time: time, level: event.level, label: label, message: event.message.description, metadata: all)
             }
-        StandardErrorLog.write(line)
-    }
-
-    private static func write(_ line: String) {
-        var bytes = Array(line.utf8)
-        bytes.append(UInt8(ascii: "\n"))
-        bytes.withUnsafeBytes { buffer in
-            var rest = buffer[...]
-            while !rest.isEmpty {
-                let count = fwriteDescriptor(UnsafeRawBufferPointer(rebasing: rest))
-                if count < 0 && errno == EINTR { continue }
-                guard count > 0 else { return }
-                rest = rest.dropFirst(count)
-            }
-        }
+        try? Descriptor(STDERR_FILENO).write(Array((line + "\n").utf8))
     }
 }
 
-private func fwriteDescriptor(_ bytes: UnsafeRawBufferPointer) -> Int {
-    write(STDERR_FILENO, bytes.baseAddress, bytes.count)
-}
-
-/// How a log line looks.
-enum LogLine {
-    /// `2026-11-23T05:44:51.123Z info  a sentence key=value key="a value"`
+/// Formats log lines as text or JSON.
+enum LogLineFormat {
+    /// Formats a log line such as `2026-11-23T05:44:51.123Z info  a sentence key=value key="a value"`.
     static func text(time: String, level: Logger.Level, message: String, metadata: Logger.Metadata) -> String {
         var line = "\(time) \(level.rawValue.padding(toLength: 8, withPad: " ", startingAt: 0)) \(oneLine(message))"
         for (key, value) in metadata.sorted(by: { $0.key < $1.key }) {
@@ -77,7 +55,7 @@ enum LogLine {
         return line
     }
 
-    /// `{"time":…,"level":…,"label":…,"message":…,` and the metadata's own keys `}`
+    /// Formats a log line as a JSON object with `time`, `level`, `label`, `message` and the metadata's keys.
     static func json(
         time: String, level: Logger.Level, label: String, message: String, metadata: Logger.Metadata
     ) -> String {
@@ -101,7 +79,7 @@ enum LogLine {
         }
     }
 
-    /// What comes from peers and databases must not begin a line of its own.
+    /// Replaces control characters, so that text from peers and databases cannot forge a log line.
     private static func oneLine(_ text: String) -> String {
         guard text.unicodeScalars.contains(where: { $0.value < 0x20 || $0.value == 0x7F }) else { return text }
         return String(
@@ -110,20 +88,13 @@ enum LogLine {
 }
 
 /// Wall-clock time in UTC with milliseconds, ISO 8601.
-enum LogTime {
+enum LogTimestamp {
     static func now() -> Int { Int(Date().timeIntervalSince1970 * 1_000) }
 
-    /// - Parameter milliseconds: since 1970.
+    /// - Parameter milliseconds: The time since the Unix epoch.
     static func text(of milliseconds: Int) -> String {
-        var seconds = milliseconds / 1_000
-        var parts = tm()
-        gmtime_r(&seconds, &parts)
-        func padded(_ number: some BinaryInteger, _ width: Int) -> String {
-            let digits = String(number)
-            return String(repeating: "0", count: max(0, width - digits.count)) + digits
-        }
-        let day = "\(padded(parts.tm_year + 1900, 4))-\(padded(parts.tm_mon + 1, 2))-\(padded(parts.tm_mday, 2))"
-        let clock = "\(padded(parts.tm_hour, 2)):\(padded(parts.tm_min, 2)):\(padded(parts.tm_sec, 2))"
-        return "\(day)T\(clock).\(padded(milliseconds % 1_000, 3))Z"
+        // The fraction is formatted separately, because a `Date` cannot hold most milliseconds exactly.
+        let seconds = Date(timeIntervalSince1970: Double(milliseconds / 1_000)).formatted(.iso8601)
+        return "\(seconds.dropLast()).\(String(1_000 + milliseconds % 1_000).dropFirst())Z"
     }
 }

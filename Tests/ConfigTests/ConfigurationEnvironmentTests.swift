@@ -20,7 +20,7 @@ import Testing
         case .path: ("/a/b", .text("/a/b"))
         case .address: ("db9:99", .text("db9:99"))
         case .integer(let range): ("\(range.lowerBound)", .integer(range.lowerBound))
-        case .boolean: setting.fallback == .boolean(true) ? ("off", .boolean(false)) : ("1", .boolean(true))
+        case .boolean: setting.defaultValue == .boolean(true) ? ("off", .boolean(false)) : ("1", .boolean(true))
         case .choice(let choices): (try #require(choices.last), .text(try #require(choices.last)))
         case .texts: ("a=1, b=2", .list(["a=1", "b=2"]))
         case .addresses: ("a:1,b:2", .list(["a:1", "b:2"]))
@@ -47,9 +47,9 @@ import Testing
             ])
         #expect(
             Set(found) == [
-                "WOLFSCALE_DATABASE_PORT: the value \"many\" does not fit; wanted: an integer from 1 to 65535",
+                "WOLFSCALE_DATABASE_PORT: the value \"many\" is invalid; wanted: an integer from 1 to 65535",
                 "WOLFSCALE_NODE_IDD: there is no such key; did you mean WOLFSCALE_NODE_ID?",
-                "WOLFSCALE_WAL_FSYNC: the value \"perhaps\" does not fit; wanted: true or false",
+                "WOLFSCALE_WAL_FSYNC: the value \"perhaps\" is invalid; wanted: true or false",
             ])
     }
 }

@@ -1,5 +1,7 @@
 import API
+import AccessControl
 import Config
+import Jobs
 import Logging
 import MariaDBClient
 import NIOCore
@@ -7,9 +9,12 @@ import NIOPosix
 import Platform
 import Proxy
 import ServiceLifecycle
+import StandaloneProxy
+import Synchronization
 import UnixSignals
+import WANLink
 
-/// Runs a proxy without a database of its own until it is told to stop.
+/// Runs `wolfscale proxy`, a proxy without a local database, until SIGTERM or SIGINT.
 package func runStandaloneProxy(configuration: Configuration) async throws {
     Hangup.trap()
     AllocatorTuning.apply()
@@ -17,10 +22,12 @@ package func runStandaloneProxy(configuration: Configuration) async throws {
     let logger = Logger(label: "wolfscale")
     for notice in configuration.notices { logger.warning("\(notice)") }
     let tls = try ServiceTLS(configuration)
-    let reloader = await FileReloader(logger: logger)
+    let clock = SystemClock()
+    let jobs = await JobRunner(clock: clock, logger: logger)
+    let reloader = await FileReloader(clock: clock, logger: logger)
     await tls.register(with: reloader)
-    await reloader.start()
-    // Members have the numbers from 1; a number shows in connection ids only.
+    await reloader.start(on: jobs)
+    // The proxy's number appears only in connection IDs. A high one avoids those of members, which start at 1.
     var settings = try ProxySettings.make(configuration, tls: tls, number: UInt16.random(in: 512...1_023))
     settings.resolvesLoopback = false
     let accounts = StandaloneAccounts(
@@ -32,18 +39,10 @@ package func runStandaloneProxy(configuration: Configuration) async throws {
     let proxy = MySQLProxy(
         settings, accounts: accounts, group: MultiThreadedEventLoopGroup.singleton, logger: logger
     ) { _ in readiness.reached(.proxy) }
-    // Until a leader has said that it is the only one, nobody is believed to be.
+    // No leader is trusted until one has reported a lease.
     proxy.trustLeader(for: .zero)
-    let bound = configuration.proxy.maxStalenessSeconds
-    let usesTLS = configuration.api.tls || configuration.api.tlsCA != nil
-    let poller = ClusterPoller(
-        members: configuration.proxy.members.map { usesTLS ? APIAddress.url($0, tls: true) : $0 },
-        token: try configuration.apiToken(), trust: tls.apiTrust,
-        rules: RouteTable.Rules(
-            stalenessMax: bound > 0 ? .seconds(bound) : nil,
-            nearestWindow: .milliseconds(configuration.proxy.nearestWindowMs),
-            weights: ReadWeights.weights(configuration.proxy.readWeights)),
-        logger: logger, completedDrain: proxy.completedDrain
+    let poller = try ClusterPoller(
+        configuration, trust: tls.apiTrust, clock: clock, logger: logger, completedDrain: proxy.completedDrain
     ) { view in
         accounts.use(view)
         proxy.update(view)
@@ -61,9 +60,14 @@ package func runStandaloneProxy(configuration: Configuration) async throws {
         .init(service: poller), .init(service: proxy, failureTerminationBehavior: .gracefullyShutdownGroup),
     ]
     if let bind = configuration.standaloneAPI {
+        // The proxy's own API accepts the token with which it polls the members.
+        var settings = HTTPAPIConfiguration(
+            host: bind.host == "*" ? "0.0.0.0" : bind.host, port: bind.port,
+            token: try configuration.apiToken().map { APIToken($0) })
+        settings.security = tls.certificates[.api]
         let api = StandaloneAPI(
-            try configuration.standaloneAPISettings(bind, tls: tls),
-            proxy: StandaloneInformation(proxy: proxy, poller: poller, tls: tls),
+            settings,
+            proxy: StandaloneProxyStatus(proxy: proxy, poller: poller, tls: tls),
             group: MultiThreadedEventLoopGroup.singleton, logger: logger
         ) { _ in readiness.reached(.api) }
         services.append(.init(service: api, failureTerminationBehavior: .gracefullyShutdownGroup))
@@ -72,5 +76,64 @@ package func runStandaloneProxy(configuration: Configuration) async throws {
         configuration: .init(
             services: services, gracefulShutdownSignals: [.sigterm, .sigint], logger: logger))
     try await group.run()
-    await reloader.stop()
+    await jobs.shutDown()
+}
+
+/// Reads accounts from the leader's database, or from the replica while there is no leader.
+final class StandaloneAccounts: ProxyAccountSource {
+    private struct AccountDatabase {
+        var address: BackendAddress
+        var accounts: ProxyAccounts
+    }
+
+    private let user: String
+    private let password: String?
+    private let tls: SQLConfiguration.TLS?
+    private let current = Mutex<AccountDatabase?>(nil)
+
+    /// - Parameter user: an account at the databases that may read `mysql.global_priv`.
+    init(user: String, password: String?, tls: SQLConfiguration.TLS?) {
+        self.user = user
+        self.password = password
+        self.tls = tls
+    }
+
+    func use(_ view: ProxyView) {
+        guard let address = view.leader?.address ?? view.replicas.first?.address,
+            case .tcp(let host, let port) = address
+        else {
+            return
+        }
+        current.withLock { current in
+            guard current?.address != address else { return }
+            current = AccountDatabase(
+                address: address,
+                accounts: ProxyAccounts(
+                    SQLConfiguration(
+                        address: .tcp(host: host, port: port), user: user, password: password, tls: tls,
+                        connectTimeout: .seconds(2), readTimeout: .seconds(5))))
+        }
+    }
+
+    func accounts(named user: String) async throws -> [ProxyAccount] {
+        guard let accounts = current.withLock({ $0?.accounts }) else {
+            throw AgentError("no member of the cluster has answered yet")
+        }
+        do { return try await accounts.accounts(named: user) } catch let error as SQLError
+            where error.errno == Self.tableAccessDenied
+        {
+            // The application account in a node's configuration may not read `mysql.global_priv`, but the proxy knows
+            // its password.
+            if user == self.user { return try await accounts.ownAccount(password: password) }
+            throw AgentError(
+                "only \(self.user) can log in through this proxy. For other accounts, set database.user to one that has SELECT on "
+                    + "mysql.global_priv")
+        }
+    }
+
+    private static let tableAccessDenied: UInt32 = 1142
+
+    func catchUp() async { await current.withLock { $0?.accounts }?.catchUp() }
+
+    func serverVersion() async -> String? { await current.withLock { $0?.accounts }?.serverVersion() }
 }

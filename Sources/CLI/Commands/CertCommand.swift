@@ -1,5 +1,5 @@
 import APIModel
-import Agent
+import AccessControl
 import ArgumentParser
 import Config
 import Foundation
@@ -17,12 +17,30 @@ struct CertCommand: ParsableCommand {
             CertInitCommand.self, CertIssueCommand.self, CertShowCommand.self, CertTokenCommand.self,
             CertRenewCommand.self,
         ])
+
+    static func requireAbsent(_ paths: [String], remedy: String) throws(CommandFailure) {
+        let existing = paths.filter { FileManager.default.fileExists(atPath: $0) }
+        guard existing.isEmpty else { throw CommandFailure("\(existing.joined(separator: ", ")) exists; \(remedy)") }
+    }
+
+    /// Writes a PEM file for the agent's user, and creates its folder if necessary.
+    static func write(_ text: String, to path: String, mode: mode_t, replacing: Bool) throws {
+        try DurableFile.makeDirectoryInheritingOwner(DurableFile.parent(of: path))
+        try DurableFile.write(text, to: path, mode: mode, replacing: replacing)
+        DurableFile.giveToOwnerOfFolder(path)
+        print("wrote \(path)")
+    }
+
+    static func write(_ node: (certificatePEM: String, keyPEM: String), to files: TLSFiles, replacing: Bool) throws {
+        try write(node.keyPEM, to: files.privateKey, mode: 0o600, replacing: replacing)
+        try write(node.certificatePEM, to: files.certificate, mode: 0o644, replacing: replacing)
+    }
 }
 
 struct CertIssueCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "issue", abstract: "Make a node's key and certificate, where the CA's key is.",
-        discussion: "This node's own go to where the agent looks for them, and it takes them without a restart.")
+        commandName: "issue", abstract: "Issue a node's key and certificate. Needs the CA's key.",
+        discussion: "This node's own files are installed directly, and the agent loads them without a restart.")
 
     @OptionGroup var options: ConfigurationOptions
     @Argument(help: "The node's node.id.") var node: String
@@ -48,25 +66,18 @@ struct CertIssueCommand: ParsableCommand {
         let files = configuration.tlsFiles
         let isOwn = node == configuration.node.id && out == nil
         let target = isOwn ? files : TLSFiles(folder: out ?? files.issued + "/" + node)
-        let authority = try AuthorityFiles(files).load()
-        do {
-            let hosts = isOwn && !replaceNames ? CertificateHosts.own(configuration, adding: address) : address
-            guard hosts.count < CertificateRequest.hostsMax else {
-                throw CommandFailure("a certificate with \(hosts.count) names could not be renewed; use a wildcard")
-            }
-            let issued = try authority.issue(node: node, hosts: hosts, days: days)
-            if !force {
-                let paths = [target.certificate, target.privateKey] + (isOwn ? [] : [target.ca])
-                try CertificateFolder.requireFree(paths, remedy: "--force replaces it")
-            }
-            let folder = try CertificateFolder(target.folder)
-            if !isOwn {
-                let ca = try AuthorityFiles(files).trusted()
-                try folder.write(ca, to: target.ca, isPrivate: false, replacing: force)
-            }
-            try folder.write(issued.keyPEM, to: target.privateKey, isPrivate: true, replacing: force)
-            try folder.write(issued.certificatePEM, to: target.certificate, isPrivate: false, replacing: force)
-        } catch let error as SecurityError { throw CommandFailure(error) }
+        let authority = try files.loadAuthority()
+        let hosts = isOwn && !replaceNames ? CertificateHosts.own(configuration, adding: address) : address
+        guard hosts.count < CertificateRequest.hostsMax else {
+            throw CommandFailure("a certificate with \(hosts.count) names could not be renewed; use a wildcard")
+        }
+        let issued = try authority.issue(node: node, hosts: hosts, days: days)
+        if !force {
+            let paths = [target.certificate, target.privateKey] + (isOwn ? [] : [target.ca])
+            try CertCommand.requireAbsent(paths, remedy: "--force replaces it")
+        }
+        if !isOwn { try CertCommand.write(files.trustedAuthorities(), to: target.ca, mode: 0o644, replacing: force) }
+        try CertCommand.write(issued, to: target, replacing: force)
         if !isOwn {
             print("next: bring the three files to \(node), into <data_dir>/tls, and remove them here")
         }
@@ -97,23 +108,17 @@ struct CertTokenCommand: ParsableCommand {
     func run() throws {
         let configuration = try options.load()
         let files = configuration.tlsFiles
-        _ = try AuthorityFiles(files).load()
-        let pinned: CertificateDetails
-        do {
-            let material = try TLSLoader.load(files, node: configuration.node.id)
-            guard let authority = material.ownAuthority else {
-                throw CommandFailure("the certificate \(files.certificate) is not signed by a CA of \(files.ca) itself")
-            }
-            pinned = authority
-        } catch let error as AgentError { throw CommandFailure(error.description) }
+        _ = try files.loadAuthority()
+        guard let pinned = try TLSLoader.load(files, node: configuration.node.id).ownAuthority else {
+            throw CommandFailure("the certificate \(files.certificate) is not signed by a CA of \(files.ca) itself")
+        }
         let token = JoinToken(authority: pinned.fingerprint)
         let seconds = DurationArgument.seconds(valid, atMost: Self.secondsMax) ?? 3_600
         let expires = Date().addingTimeInterval(Double(seconds))
         try JoinTokenStore(folder: files.tokens).add(token, expires: expires, node: node)
         let port = PeerAddress(configuration.node.bindAddress)?.port ?? 7654
         let address = configuration.advertisedAddress(port: port)
-        FileHandle.standardError.write(
-            Data("good until \(expires.formatted(.iso8601)), once: wolfscale join \(address) --token …\n".utf8))
+        printError("valid until \(expires.formatted(.iso8601)), once: wolfscale join \(address) --token …")
         print(token.text)
     }
 }
@@ -122,21 +127,77 @@ struct CertRenewCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "renew", abstract: "Give this node a new certificate now.",
         discussion: """
-            The agents renew certificates by themselves, four months before they end. The member that has the CA's key must be running.
+            The agents renew certificates automatically, four months before they expire. The member that has the CA's key must be running.
+            """)
+
+    @OptionGroup var options: RequestOptions
+    @Flag(help: "This node's key may be compromised: replace it, and make the members refuse all older certificates.")
+    var stolen = false
+
+    func run() async throws {
+        let request = CertificateRenewalRequest(stolen: stolen ? true : nil)
+        try await options.show(.post, "/certificate/renew", body: request) { (result: RenewedCertificate) in
+            "the new certificate is in use, and valid until \(result.notAfter)"
+                + (stolen ? "\nthe members refuse the old key" : "")
+        }
+    }
+}
+
+struct CertInitCommand: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "init", abstract: "Create the cluster's CA and this node's certificate. Run it once, on one node.",
+        discussion: """
+            The CA's key stays on this machine, beside tls.ca, or in <data_dir>/tls. Keep a copy in a safe place: without \
+            it no node gets a certificate.
             """)
 
     @OptionGroup var options: ConfigurationOptions
-    @Flag(help: "Somebody may have this node's key: make a new one, and let the members refuse all older certificates.")
-    var stolen = false
-    @Flag(help: "Print the API's JSON as it is.") var json = false
+    @Option(help: "For how many days the node's certificate is valid.") var days = CertificateAuthority.nodeDays
+    @Flag(help: "Replace a CA that exists: every node needs a new certificate at once.") var force = false
+    @Flag(help: "Make a new CA beside the old one, which stays trusted: the first step of a rotation without downtime.")
+    var rotate = false
 
-    func run() async throws {
-        let api = try LocalAPI(options.load())
-        let body = try await api.send(
-            .post, "/certificate/renew", body: CertificateRenewalRequest(stolen: stolen ? true : nil))
-        if json { return body.printAsIs() }
-        let result = try api.decode(RenewedCertificate.self, from: body)
-        print("the new certificate is in use, and valid until \(result.notAfter)")
-        if stolen { print("the members refuse the old key") }
+    func run() throws {
+        let configuration = try options.load()
+        let files = configuration.tlsFiles
+        if rotate { return try addAuthority(files, configuration) }
+        if !force {
+            try CertCommand.requireAbsent(
+                [files.ca, files.caKey, files.certificate, files.privateKey],
+                remedy:
+                    "`wolfscale cert show` describes it, --rotate makes a new CA without downtime, --force replaces all"
+            )
+        }
+        let authority = try CertificateAuthority.make(cluster: configuration.cluster.name ?? "")
+        let node = try authority.issue(
+            node: configuration.node.id, hosts: CertificateHosts.own(configuration), days: days)
+        try CertCommand.write(authority.keyPEM, to: files.caKey, mode: 0o600, replacing: force)
+        try CertCommand.write(authority.certificatePEM, to: files.ca, mode: 0o644, replacing: force)
+        try CertCommand.write(node, to: files, replacing: force)
+        print("keep a copy of \(files.caKey) in a safe place, and do not give it to anybody")
+        if configuration.hasLog {
+            return print(
+                "next: run `wolfscale cert issue NODE` here for each other member, copy its files there, and only then restart the "
+                    + "agents. Do not run `cert init` on another host")
+        }
+        print(
+            "next: `wolfscale start --bootstrap` here; for each other node `wolfscale cert token`, or `wolfscale cert issue`"
+        )
+    }
+
+    /// Starts a CA rotation. The new CA comes first in `ca.pem`, and the old ones stay trusted.
+    private func addAuthority(_ files: TLSFiles, _ configuration: Configuration) throws {
+        let old: String
+        do { old = try String(contentsOfFile: files.ca, encoding: .utf8) } catch {
+            throw CommandFailure(
+                "\(files.ca) cannot be read (\(error.localizedDescription)); there is no CA to replace here")
+        }
+        let authority = try CertificateAuthority.make(cluster: configuration.cluster.name ?? "")
+        try CertCommand.write(authority.keyPEM, to: files.caKey, mode: 0o600, replacing: true)
+        try CertCommand.write(authority.certificatePEM + old, to: files.ca, mode: 0o644, replacing: true)
+        print("next: copy \(files.ca) to every node, then give every node a certificate of the new CA:")
+        print(
+            "  run `wolfscale cert renew` on each, also on \(configuration.node.id); then take the old CA out of \(files.ca)"
+        )
     }
 }

@@ -3,7 +3,6 @@ import ArgumentParser
 import ClusterCore
 import Foundation
 import MariaDBServer
-import Platform
 
 struct MembersCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
@@ -13,14 +12,10 @@ struct MembersCommand: AsyncParsableCommand {
     struct List: AsyncParsableCommand {
         static let configuration = CommandConfiguration(commandName: "list", abstract: "List the members.")
 
-        @OptionGroup var options: ConfigurationOptions
-        @Flag(help: "Print the API's JSON as it is.") var json = false
+        @OptionGroup var options: RequestOptions
 
         func run() async throws {
-            let api = try LocalAPI(options.load())
-            let body = try await api.send(.get, "/cluster")
-            if json { return body.printAsIs() }
-            print(MembersReport.render(try api.decode(ClusterStatus.self, from: body)))
+            try await options.show(.get, "/cluster", render: MembersReport.render)
         }
     }
 
@@ -29,25 +24,18 @@ struct MembersCommand: AsyncParsableCommand {
             commandName: "role", abstract: "Make a learner a voter, or a voter a learner.",
             discussion: "A new voter votes when it has caught up. Its database and its data stay as they are.")
 
-        @OptionGroup var options: ConfigurationOptions
+        @OptionGroup var options: RequestOptions
         @Argument(help: "The member's node.id.") var id: String
         @Argument(help: "voter or learner.") var role: String
-        @Flag(help: "Print the API's JSON as it is.") var json = false
 
         func run() async throws {
             guard let role = Role(rawValue: role) else { throw ValidationError("\(role): voter or learner") }
-            guard let name = id.addingPercentEncoding(withAllowedCharacters: .urlPathAllowed) else {
-                throw CommandFailure("\(id) is not the name of a member")
-            }
-            let api = try LocalAPI(options.load())
-            let body = try await api.send(
-                .post, "/cluster/members/\(name)/role", body: RoleChangeRequest(role: role), timeout: .seconds(30))
-            if json { return body.printAsIs() }
-            let member = try api.decode(MembershipChange.self, from: body).member
-            print(
-                member.promoteTo == nil
+            let path = LocalAPI.path(ofMember: id) + "/role"
+            try await options.show(.post, path, body: RoleChangeRequest(role: role)) { (change: MembershipChange) in
+                let member = change.member
+                return member.promoteTo == nil
                     ? "\(member.id) is a \(member.role.rawValue) now" : "\(member.id) votes as soon as it has caught up"
-            )
+            }
         }
     }
 
@@ -58,16 +46,13 @@ struct MembersCommand: AsyncParsableCommand {
 
         @OptionGroup var options: ConfigurationOptions
         @Argument(help: "The member's node.id.") var id: String
-        @Flag(help: "Do not ask.") var yes = false
-        @Flag(help: "Print the API's JSON as it is.") var json = false
+        @Flag(help: "Do not ask for confirmation.") var yes = false
+        @Flag(help: "Print the API's JSON response.") var json = false
 
         func run() async throws {
             let api = try LocalAPI(options.load())
-            guard let name = id.addingPercentEncoding(withAllowedCharacters: .urlPathAllowed) else {
-                throw CommandFailure("\(id) is not the name of a member")
-            }
             if !yes { try Confirmation.askAtTerminal("\(id) will be removed, and its certificate be invalid.") }
-            let body = try await api.send(.delete, "/cluster/members/\(name)", timeout: .seconds(30))
+            let body = try await api.send(.delete, LocalAPI.path(ofMember: id))
             if json { return body.printAsIs() }
             let change = try api.decode(MembershipChange.self, from: body)
             print("removed \(change.member.id) (member \(change.member.number)), as entry \(change.lsn)")
@@ -75,7 +60,7 @@ struct MembersCommand: AsyncParsableCommand {
     }
 }
 
-/// The members for people.
+/// Formats the table of members for the terminal.
 enum MembersReport {
     static func render(_ cluster: ClusterStatus) -> String {
         var table = TextTable(

@@ -5,12 +5,12 @@ import Platform
 
 struct OrphansCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "orphans", abstract: "Bring back transactions that only this host or site had.",
+        commandName: "orphans", abstract: "Recover transactions that only this host or site had.",
         discussion: "Run it where `wolfscale status` reports the orphans. No subcommand deletes an export.",
         subcommands: [List.self, Show.self, Apply.self, Discard.self])
 
-    /// The arguments that choose exports.
-    struct Selection: ParsableArguments {
+    /// The command-line arguments that select exports of orphaned transactions.
+    struct ExportSelection: ParsableArguments {
         @Argument(help: "An export from `wolfscale orphans list`. Default: all that are open or partial.")
         var export: String?
         @OptionGroup var options: ConfigurationOptions
@@ -18,7 +18,7 @@ struct OrphansCommand: AsyncParsableCommand {
 
         /// The chosen exports, the oldest first.
         func exports(_ api: LocalAPI) async throws -> [OrphanExportSummary] {
-            let all = try api.decode([OrphanExportSummary].self, from: try await api.send(.get, "/orphans"))
+            let all: [OrphanExportSummary] = try await api.call(.get, "/orphans")
             let chosen = all.filter { summary in export.map { $0 == summary.name } ?? summary.state.isPending }
             if let export, chosen.isEmpty {
                 throw CommandFailure("there is no export \(export) here; see `wolfscale orphans list`")
@@ -33,11 +33,10 @@ struct OrphansCommand: AsyncParsableCommand {
         func resolve(_ exports: [OrphanExportSummary], action: String, dryRun: Bool, _ api: LocalAPI) async throws {
             var reports: [OrphanReport] = []
             for export in exports {
-                let body = try await api.send(
+                let report: OrphanReport = try await api.call(
                     .post, "\(export.path)/\(action)", body: OrphanRequest(dryRun: dryRun), timeout: .seconds(86_400))
-                let report = try api.decode(OrphanReport.self, from: body)
                 reports.append(report)
-                if !json { print(OrphanText.render(report, wasDiscarded: action == "discard")) }
+                if !json { print(OrphanFormatter.render(report, wasDiscarded: action == "discard")) }
             }
             if json { try reports.printAsJSON() }
             if reports.contains(where: { $0.conflicts + $0.unsupported > 0 || $0.rejoins == false }) {
@@ -49,21 +48,17 @@ struct OrphansCommand: AsyncParsableCommand {
     struct List: AsyncParsableCommand {
         static let configuration = CommandConfiguration(abstract: "List this member's exports.")
 
-        @OptionGroup var options: ConfigurationOptions
-        @Flag(help: "Print the API's JSON as it is.") var json = false
+        @OptionGroup var options: RequestOptions
 
         func run() async throws {
-            let api = try LocalAPI(options.load())
-            let body = try await api.send(.get, "/orphans")
-            if json { return body.printAsIs() }
-            print(OrphanText.render(try api.decode([OrphanExportSummary].self, from: body)))
+            try await options.show(.get, "/orphans") { OrphanFormatter.render($0 as [OrphanExportSummary]) }
         }
     }
 
     struct Show: AsyncParsableCommand {
         static let configuration = CommandConfiguration(abstract: "Print the exported changes as rows.")
 
-        @OptionGroup var selection: Selection
+        @OptionGroup var selection: ExportSelection
 
         private struct Export: Encodable {
             var name: String
@@ -78,13 +73,13 @@ struct OrphansCommand: AsyncParsableCommand {
                 if !selection.json { print("export \(summary.name) (\(summary.state.rawValue))") }
                 var next: Int? = 0
                 while let from = next {
-                    let body = try await api.send(.get, "\(summary.path)?from=\(from)", timeout: .seconds(600))
-                    let page = try api.decode(OrphanPage.self, from: body)
+                    let page: OrphanPage = try await api.call(
+                        .get, "\(summary.path)?from=\(from)", timeout: .seconds(600))
                     next = page.next
                     if selection.json {
                         export.transactions += page.transactions
                     } else {
-                        for transaction in page.transactions { print(OrphanText.render(transaction)) }
+                        for transaction in page.transactions { print(OrphanFormatter.render(transaction)) }
                     }
                 }
                 exports.append(export)
@@ -102,7 +97,7 @@ struct OrphansCommand: AsyncParsableCommand {
                 not applied, or if the site needs a reload.
                 """)
 
-        @OptionGroup var selection: Selection
+        @OptionGroup var selection: ExportSelection
         @Flag(help: "Only report what would happen.") var dryRun = false
 
         func run() async throws {
@@ -119,9 +114,9 @@ struct OrphansCommand: AsyncParsableCommand {
             abstract: "Give up the orphans that were not applied. The export is kept.",
             discussion: "A diverged site of a bridge undoes its orphans and rejoins.")
 
-        @OptionGroup var selection: Selection
+        @OptionGroup var selection: ExportSelection
         @Flag(help: "Only report what would happen.") var dryRun = false
-        @Flag(help: "Do not ask.") var yes = false
+        @Flag(help: "Do not ask for confirmation.") var yes = false
 
         func run() async throws {
             let api = try LocalAPI(selection.options.load())
@@ -140,5 +135,75 @@ extension OrphanExportSummary {
     fileprivate var path: String {
         let unreserved = CharacterSet.alphanumerics.union(CharacterSet(charactersIn: "-._"))
         return "/orphans/" + (name.addingPercentEncoding(withAllowedCharacters: unreserved) ?? name)
+    }
+}
+
+/// How `wolfscale orphans` and `wolfscale bridge conflict` print their results.
+enum OrphanFormatter {
+    static func render(_ exports: [OrphanExportSummary]) -> String {
+        if exports.isEmpty { return "there are no orphans here" }
+        var table = TextTable(["EXPORT", "STATE", "TRANSACTIONS", "FOLDER"], rightAligned: [2])
+        for export in exports {
+            table.add([
+                export.name, export.state.rawValue, export.transactions.map { "\($0)" } ?? "?", export.directory,
+            ])
+        }
+        let notes = exports.compactMap { export in export.obstacle.map { "\(export.name) cannot be applied: \($0)" } }
+        return ([table.render()] + notes).joined(separator: "\n")
+    }
+
+    static func render(_ transaction: DisplayedTransaction) -> String {
+        var lines = ["\(transaction.gtid)  \(transaction.time) UTC"]
+        lines += transaction.statements.map { "  statement: \($0)" }
+        lines += transaction.changes.flatMap { Self.lines(of: $0) }
+        if transaction.omitted > 0 { lines.append("  and \(transaction.omitted) more changes") }
+        if let problem = transaction.problem { lines.append("  not decoded: \(problem)") }
+        return lines.joined(separator: "\n")
+    }
+
+    static func render(_ report: OrphanReport, wasDiscarded: Bool) -> String {
+        var lines = report.unapplied.flatMap { Self.lines(of: $0) }
+        let unapplied = report.conflicts + report.unsupported
+        if unapplied > report.unapplied.count { lines.append("and \(unapplied - report.unapplied.count) more") }
+        let would = report.dryRun ? "would be " : ""
+        lines.append(
+            wasDiscarded
+                ? "\(report.name): \(would)discarded; the export is kept"
+                : "\(report.name): \(report.applied) \(would)applied, \(report.alreadyApplied) applied before, "
+                    + "\(report.conflicts) in conflict, \(report.unsupported) unsupported")
+        if unapplied > 0, !report.dryRun {
+            lines.append(
+                "Enter what you still need at the primary, then run `wolfscale orphans discard \(report.name)`.")
+        }
+        if let reason = report.reloadReason {
+            lines.append("This site cannot rejoin as it is: \(reason). Run `wolfscale bridge reload` here.")
+        } else if report.rejoins == true {
+            lines.append(
+                report.dryRun
+                    ? "This site would undo its orphans and rejoin."
+                    : "This site has undone its orphans and rejoins; see `wolfscale status`.")
+        }
+        return lines.joined(separator: "\n")
+    }
+
+    static func render(_ conflict: BridgeConflict) -> String {
+        var lines = ["The applier on \(conflict.node) stopped: \(conflict.error)"]
+        if let transaction = conflict.transaction { lines += ["", render(transaction)] }
+        if let outcome = conflict.conflict { lines += [""] + Self.lines(of: outcome) }
+        return lines.joined(separator: "\n")
+    }
+
+    private static func lines(of outcome: OrphanOutcome) -> [String] {
+        ["\(outcome.gtid)  \(outcome.result.rawValue): \(outcome.reason ?? "")"]
+            + (outcome.change.map { lines(of: $0) } ?? [])
+    }
+
+    private static func lines(of change: DisplayedChange) -> [String] {
+        let verb = change.before == nil ? "INSERT" : change.after == nil ? "DELETE" : "UPDATE"
+        let rows = [("before: ", change.before), ("after:  ", change.after), ("current:", change.current)]
+        return ["  \(verb) \(change.table)"]
+            + rows.compactMap { label, values in
+                values.map { "    \(label) " + zip(change.columns, $0).map { "\($0)=\($1)" }.joined(separator: ", ") }
+            }
     }
 }

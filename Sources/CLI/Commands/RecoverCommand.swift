@@ -5,7 +5,8 @@ import Foundation
 
 struct RecoverCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "recover", abstract: "Go on when most hosts are lost for good, or all databases are in doubt.",
+        commandName: "recover",
+        abstract: "Recover when most hosts are permanently lost, or all databases are in doubt.",
         discussion: """
             Run it on the member with the most recent data, or with --site on any host there. Without both it changes nothing and says what would be missing. \
             If a lost host comes back, it stops taking writes, and keeps its data until you run `wolfscale rebuild` for it.
@@ -22,8 +23,8 @@ struct RecoverCommand: AsyncParsableCommand {
     )
     var trustDatabase = false
 
-    @Flag(help: "Do not ask.") var yes = false
-    @Flag(help: "Print the API's JSON as it is.") var json = false
+    @Flag(help: "Do not ask for confirmation.") var yes = false
+    @Flag(help: "Print the API's JSON response.") var json = false
 
     func validate() throws {
         if trustDatabase, lost != nil || site != nil {
@@ -42,7 +43,7 @@ struct RecoverCommand: AsyncParsableCommand {
             let voters = plan.absent.filter(\.role.votes).map(\.id).joined(separator: ",")
             return print("\nNothing was changed. If these hosts are lost for good: wolfscale recover --lost \(voters)")
         }
-        if !yes { try Confirmation.ask("\nThe cluster will go on with the data of \(plan.node).") }
+        if !yes { try Confirmation.ask("\nThe cluster will continue with the data of \(plan.node).") }
         let names = lost?.split(separator: ",").map { $0.trimmingCharacters(in: .whitespaces) }
         let answer = try await api.send(.post, "/cluster/recover", body: RecoveryRequest(lost: names, site: site))
         if json { return answer.printAsIs() }

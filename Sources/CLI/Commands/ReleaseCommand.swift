@@ -20,7 +20,7 @@ struct ReleaseCommand: ParsableCommand {
     @Option(help: ArgumentHelp("Where the server's data goes; it must be empty.", valueName: "directory"))
     var to = "/var/lib/mysql"
     @Option(help: "The OS user that will run the server.") var owner = "mysql"
-    @Flag(help: "Go on even if the database has not applied everything in this node's log.") var force = false
+    @Flag(help: "Continue even if the database has not applied everything in this node's log.") var force = false
 
     func run() throws {
         let configuration = try options.load()
@@ -33,19 +33,18 @@ struct ReleaseCommand: ParsableCommand {
         guard FileManager.default.fileExists(atPath: paths.data + "/mysql") else {
             throw CommandFailure("\(paths.data) holds no database")
         }
-        // Holds the lock, so that no agent starts meanwhile.
-        let directory: DataDirectory
-        do { directory = try DataDirectory.open(paths.dataDirectory) } catch { throw CommandFailure("\(error)") }
+        // Hold the data directory's lock, so that no agent starts meanwhile.
+        let directory = try DataDirectory.open(paths.dataDirectory)
         defer { withExtendedLifetime(directory) {} }
         guard !ServerProcess.isRunning(pidFile: paths.pidFile, marker: paths.marker) else {
             throw CommandFailure(
-                "the database still runs: start the agent and stop it in order (SIGTERM), then try again")
+                "the database still runs: start the agent and stop it cleanly (SIGTERM), then try again")
         }
         if !force { try requireEverythingApplied(directory, configuration) }
         try forgetReplication(paths.data)
-        let serverFiles = paths.dataDirectory + AdoptedOptions.filesFolder
+        let serverFiles = paths.dataDirectory + AdoptedServerOptions.filesFolder
         try copyFiles(from: serverFiles, to: paths.data)
-        if geteuid() == 0 { try SocketDirectory(of: configuration.database.socket)?.giveBack(to: owner) }
+        if geteuid() == 0 { try SocketDirectory(of: configuration.database.socket)?.restoreOwner(to: owner) }
         try move(paths.data)
         print("the data is in \(to). Put these lines under [mariadb] in the server's option file, and start it:")
         for option in configuration.database.serverOptions where option != "event_scheduler=OFF" {
@@ -77,7 +76,7 @@ struct ReleaseCommand: ParsableCommand {
                 + "active, stop it again and repeat this; or add --force")
     }
 
-    /// The agent's channel, and what was left to apply of it: nothing, after an orderly stop.
+    /// Removes the agent's replica channel and its relay logs, which are fully applied after a clean stop.
     private func forgetReplication(_ data: String) throws {
         for name in try FileManager.default.contentsOfDirectory(atPath: data)
         where ["master.info", "relay-log.info", "multi-master.info"].contains(name) || name.hasPrefix("relay.") {
@@ -85,7 +84,7 @@ struct ReleaseCommand: ParsableCommand {
         }
     }
 
-    /// The keys and certificates of an adopted server, which its next owner cannot read in the agent's directory.
+    /// Copies an adopted server's keys and certificates back, because its next owner cannot read the agent's directory.
     private func copyFiles(from folder: String, to data: String) throws {
         guard FileManager.default.fileExists(atPath: folder) else { return }
         for name in try FileManager.default.contentsOfDirectory(atPath: folder) {

@@ -60,7 +60,7 @@ struct JoinCommand: AsyncParsableCommand {
     }
 }
 
-/// `--log-level`, for the commands that run on.
+/// `--log-level`, for long-running commands.
 struct LogOptions: ParsableArguments {
     @Option(name: .long, help: "Overrides log.level: trace, debug, info, notice, warning, error or critical.")
     var logLevel: String?
@@ -68,15 +68,42 @@ struct LogOptions: ParsableArguments {
     func validate() throws {
         guard let logLevel, Configuration.LogLevel(rawValue: logLevel) == nil else { return }
         let levels = Configuration.LogLevel.allCases.map(\.rawValue)
-        let near = NearestKey.of(logLevel, in: levels).map { "; did you mean \($0)?" } ?? ""
-        throw ValidationError("\(logLevel) is no log level (\(levels.joined(separator: ", ")))\(near)")
+        let near = SpellingSuggestion.of(logLevel, in: levels).map { "; did you mean \($0)?" } ?? ""
+        throw ValidationError("\(logLevel) is not a log level (\(levels.joined(separator: ", ")))\(near)")
     }
 
-    /// Sets the process's logging up.
+    /// Sets up logging for the process, and returns the configuration with `--log-level` applied.
     func apply(to configuration: Configuration) -> Configuration {
         var configuration = configuration
         if let level = logLevel.flatMap({ Configuration.LogLevel(rawValue: $0) }) { configuration.log.level = level }
         StandardErrorLog.bootstrap(level: configuration.log.level, format: configuration.log.format)
         return configuration
+    }
+}
+
+struct ProxyCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "proxy", abstract: "Run a MySQL proxy without a database of its own.",
+        discussion: """
+            It learns the cluster from the members named in proxy.members (their HTTP APIs) and sends writes to the leader and reads \
+            to a healthy follower. `topologies/standard-ha/proxy.toml` is an example of its configuration. With a node's file, it \
+            asks that node and the hosts of cluster.peers.
+            """)
+
+    @OptionGroup var options: ConfigurationOptions
+    @OptionGroup var logging: LogOptions
+
+    @Option(help: ArgumentHelp("Where to listen; overrides proxy.bind_address.", valueName: "host:port"))
+    var listen: String?
+
+    func validate() throws {
+        guard let listen, !PeerAddressArgument.isValid(listen) else { return }
+        throw ValidationError("--listen: \(listen) is not HOST:PORT, as 0.0.0.0:8007")
+    }
+
+    func run() async throws {
+        var configuration = try logging.apply(to: options.load(for: .proxy))
+        if let listen { configuration.proxy.bindAddress = listen }
+        try await runStandaloneProxy(configuration: configuration)
     }
 }

@@ -1,3 +1,4 @@
+import APIModel
 import ArgumentParser
 import Backups
 import ClusterCore
@@ -5,15 +6,17 @@ import Config
 import Foundation
 import Logging
 import MariaDBClient
+import MariaDBWire
 import Platform
 import Probes
+import WANLink
 
-/// `restore --table` and `restore --schema`: puts tables as they were beside the live ones.
+/// The options of `restore --table` and `restore --schema`, which restore tables from a backup beside the live ones.
 struct TableRestoreOptions: ParsableArguments {
     @Option(
-        help: ArgumentHelp("Bring back this table, as shop.orders; may be given several times.", valueName: "table"))
+        help: ArgumentHelp("Restore this table, as shop.orders; may be given several times.", valueName: "table"))
     var table: [String] = []
-    @Option(help: ArgumentHelp("Bring back all tables and views of this schema.", valueName: "schema"))
+    @Option(help: ArgumentHelp("Restore all tables and views of this schema.", valueName: "schema"))
     var schema: String?
     @Option(
         name: .customLong("as"),
@@ -23,7 +26,7 @@ struct TableRestoreOptions: ParsableArguments {
     var newName: String?
     @Flag(help: "Print what was restored as JSON, and nothing else.") var json = false
 
-    /// Nil when whole data directories are restored.
+    /// The tables to restore; nil for a restore of the whole data directory.
     func request(_ options: ConfigurationOptions) throws -> RestoredTables? {
         let selection: RestoredTables.Selection
         switch (table.isEmpty, schema) {
@@ -51,12 +54,9 @@ struct TableRestoreOptions: ParsableArguments {
         _ request: RestoredTables, _ backup: RestoredBackup, _ configuration: Configuration, directory: String?
     ) async throws {
         StandardErrorLog.bootstrap(level: .error, format: .text)
-        let say: @Sendable (String) -> Void = { [json] text in
-            // At once, also where the output is not a terminal.
-            if !json { FileHandle.standardOutput.write(Data((text + "\n").utf8)) }
-        }
+        let say: @Sendable (String) -> Void = { [json] text in if !json { printUnbuffered(text) } }
         do {
-            let login = try await ClusterLogin.make(configuration)
+            let login = try await TemporaryClusterAccount.make(configuration)
             defer { login.end() }
             let restore = TableRestore(request, cluster: login.login)
             try restore.check()
@@ -88,10 +88,50 @@ struct TableRestoreOptions: ParsableArguments {
 }
 
 extension RestorePoint {
-    /// For people.
+    /// Describes the restore point for messages.
     fileprivate func moment(_ target: RestoreTarget) -> String {
         if case .time(let time) = target { return Moment.show(time) }
         let time = time.map { Moment.show($0) }
         return gtid.map { gtid in "GTID \(gtid)" + (time.map { ", written at \($0)" } ?? "") } ?? time ?? "the end"
+    }
+}
+
+/// A temporary SQL account with which a command writes to the leader through the proxy. Without a proxy it connects to
+/// the local database, which is writable only on the leader.
+struct TemporaryClusterAccount {
+    let login: SQLConfiguration
+
+    static func make(_ configuration: Configuration) async throws -> TemporaryClusterAccount {
+        let password = "Ws1-" + (0..<24).map { _ in String(UInt8.random(in: 0...255), radix: 16) }.joined()
+        let request = RestoreAccountRequest(passwordHash: NativePassword.stored(password))
+        let api = try LocalAPI(configuration)
+        let account: RestoreAccount = try await api.call(
+            .post, "/cluster/restore-account", body: request, timeout: .seconds(60))
+        var login = SQLConfiguration(
+            address: configuration.sqlAddress, user: account.user, password: password, connectTimeout: .seconds(30))
+        if configuration.proxy.enabled, let address = PeerAddress(configuration.proxy.bindAddress)?.wildcardAsLoopback {
+            login.address = .tcp(host: address.host, port: address.port)
+            if configuration.proxy.tlsRequired { login.tls = SQLConfiguration.TLS(verifiesServer: false) }
+        } else {
+            let session = try SQLSession(login)
+            defer { session.close() }
+            guard try session.query("SELECT \(SQLSession.isReadOnly)").scalar == "0" else {
+                throw CommandFailure(
+                    "this host does not lead, and has no proxy. Run the command on the leader's host, or set proxy.enabled = true"
+                )
+            }
+        }
+        return TemporaryClusterAccount(login: login)
+    }
+
+    /// Drops the temporary account. Safe to call from any thread.
+    func end() {
+        do throws(SQLError) {
+            let session = try SQLSession(login)
+            defer { session.close() }
+            try session.query("DROP USER '\(login.user)'@'%'")
+        } catch {
+            printError("the account \(login.user) is left behind, and is dropped by a later restore (\(error))")
+        }
     }
 }

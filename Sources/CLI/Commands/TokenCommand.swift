@@ -1,9 +1,8 @@
 import API
-import Agent
+import AccessControl
 import ArgumentParser
 import Config
 import Foundation
-import Platform
 
 struct TokenCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
@@ -16,7 +15,7 @@ struct TokenCommand: ParsableCommand {
 
     struct Create: ParsableCommand {
         static let configuration = CommandConfiguration(
-            commandName: "create", abstract: "Make a token and print it, this once.")
+            commandName: "create", abstract: "Create a token. It is printed only once.")
 
         @OptionGroup var options: ConfigurationOptions
         @Option(
@@ -25,7 +24,7 @@ struct TokenCommand: ParsableCommand {
         )
         var role: String
         @Option(help: "Its name, for logs and for `revoke`; made from the role if not given.") var name: String?
-        @Option(help: "How long it is valid: 12h, 90d; at most ten years. It never ends if not given.") var expires:
+        @Option(help: "How long it is valid: 12h, 90d; at most ten years. It never expires if not given.") var expires:
             String?
         @Flag(help: "Print it as JSON.") var json = false
 
@@ -48,17 +47,14 @@ struct TokenCommand: ParsableCommand {
                 .map { now.addingTimeInterval(Double($0)) }
             guard let role = APIRole(rawValue: role) else { return }
             let name = name ?? "\(role.rawValue)-\(String(UInt32.random(in: 0 ... .max), radix: 16))"
-            let made = try TokenCommand.change(file) { book throws(TokenRegistry.Refusal) in
-                try book.create(name: name, role: role, expires: end, now: now)
-            }
+            let made = try file.update { try $0.create(name: name, role: role, expires: end, now: now) }.value
             if json {
-                var shown = ShownToken(made.record, now: now)
+                var shown = TokenListing(made.record, now: now)
                 shown.token = made.token.text
-                return try ShownToken.printJSON(shown)
+                return try shown.printAsJSON(pretty: true)
             }
             let until = made.record.expires.map { "until \($0.formatted(.iso8601))" } ?? "until it is revoked"
-            FileHandle.standardError.write(
-                Data("\(name), role \(role.rawValue), good \(until); it is shown this once:\n".utf8))
+            printError("\(name), role \(role.rawValue), valid \(until); it is shown only once:")
             print(made.token.text)
         }
     }
@@ -72,11 +68,8 @@ struct TokenCommand: ParsableCommand {
         func run() throws {
             let file = APITokenFile(dataDirectory: try options.load().node.dataDirectory)
             let now = Date()
-            let tokens: [ShownToken]
-            do { tokens = try file.read(now: now).records.map { ShownToken($0, now: now) } } catch {
-                throw CommandFailure(error.description)
-            }
-            if json { return try ShownToken.printJSON(tokens) }
+            let tokens = try file.read(now: now).records.map { TokenListing($0, now: now) }
+            if json { return try tokens.printAsJSON(pretty: true) }
             if tokens.isEmpty { return print("no tokens; `wolfscale token create --role write` makes one") }
             var table = TextTable(["NAME", "ROLE", "STATE", "CREATED", "EXPIRES", "ID"])
             for token in tokens {
@@ -91,32 +84,22 @@ struct TokenCommand: ParsableCommand {
             commandName: "revoke", abstract: "Revoke a token on all members. This cannot be undone.")
 
         @OptionGroup var options: ConfigurationOptions
-        @Argument(help: "Its name, or its id.") var name: String
+        @Argument(help: "The token's name or ID.") var name: String
         @Flag(help: "Print what was revoked as JSON.") var json = false
 
         func run() throws {
             let file = APITokenFile(dataDirectory: try options.load().node.dataDirectory)
             let now = Date()
-            let revoked = try TokenCommand.change(file) { book throws(TokenRegistry.Refusal) in
-                try book.revoke(name, now: now)
-            }
-            if json { return try ShownToken.printJSON(revoked.map { ShownToken($0, now: now) }) }
+            let revoked = try file.update { try $0.revoke(name, now: now) }.value
+            if json { return try revoked.map { TokenListing($0, now: now) }.printAsJSON(pretty: true) }
             for record in revoked { print("revoked \(record.name) (\(record.id))") }
         }
     }
 
-    /// Changes the file; what goes wrong becomes a sentence.
-    private static func change<Value>(
-        _ file: APITokenFile, _ body: (inout TokenRegistry) throws(TokenRegistry.Refusal) -> Value
-    ) throws(CommandFailure) -> Value {
-        do { return try file.update(body).value } catch let failure as CommandFailure {
-            throw failure
-        } catch { throw CommandFailure("\(error)") }
-    }
 }
 
 /// A token as `--json` prints it: never its digest.
-private struct ShownToken: Encodable {
+private struct TokenListing: Encodable {
     var name: String
     var id: String
     var role: String
@@ -124,7 +107,7 @@ private struct ShownToken: Encodable {
     var created: String
     var expires: String?
     var revoked: String?
-    /// Only of one just made.
+    /// The token's secret, which is only available when it is created.
     var token: String?
 
     init(_ record: TokenRecord, now: Date) {
@@ -137,9 +120,4 @@ private struct ShownToken: Encodable {
         revoked = record.revoked?.formatted(.iso8601)
     }
 
-    static func printJSON(_ value: some Encodable) throws {
-        let encoder = JSONEncoder()
-        encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes]
-        print(String(decoding: try encoder.encode(value), as: UTF8.self))
-    }
 }

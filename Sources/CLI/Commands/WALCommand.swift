@@ -2,12 +2,13 @@ import ArgumentParser
 import ClusterCore
 import Config
 import Foundation
+import MariaDBWire
 import Platform
 import ReplicatedLog
 
 struct WALCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "wal", abstract: "Look at this node's write-ahead log.", subcommands: [Inspect.self])
+        commandName: "wal", abstract: "Inspect this node's write-ahead log.", subcommands: [Inspect.self])
 
     struct Inspect: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
@@ -19,7 +20,7 @@ struct WALCommand: AsyncParsableCommand {
         @Option(
             help: ArgumentHelp("List the statements with these words, with their time and GTID.", valueName: "words"))
         var find: String?
-        @Flag(help: "One JSON object a line.") var json = false
+        @Flag(help: "Print one JSON object per line.") var json = false
 
         func run() async throws {
             let configuration = try options.load()
@@ -32,12 +33,9 @@ struct WALCommand: AsyncParsableCommand {
             if let find { return try StatementSearch(find).run(inspector, json: json) }
             var table = TextTable(
                 ["FIRST", "LAST", "TERM", "KIND", "ENTRIES", "BYTES", "GTIDS"], rightAligned: [0, 1, 2, 4, 5])
-            let segments: [LogInspector.SegmentReport]
-            do {
-                segments = try inspector.inspect { _, batch in
-                    if batches { json ? print(line(batch.header)) : table.add(row(batch.header)) }
-                }
-            } catch { throw CommandFailure("\(error)") }
+            let segments = try inspector.inspect { _, batch in
+                if batches { json ? print(line(batch.header)) : table.add(row(batch.header)) }
+            }
             if batches, !json { print(table.render() + "\n") }
             show(segments)
             if segments.contains(where: { $0.damage != nil }) { throw ExitCode.failure }
@@ -90,5 +88,99 @@ struct WALCommand: AsyncParsableCommand {
             }
             print(table.render())
         }
+    }
+}
+
+/// Finds a statement in the log, so that an administrator can restore to the point just before it.
+struct StatementSearch {
+    private let words: [String]
+    /// The search words for row events, which have no SQL text: `DELETE FROM orders WHERE …` becomes `DELETE orders`.
+    private let rowWords: [String]
+
+    init(_ text: String) throws(CommandFailure) {
+        words = Self.words(text)
+        rowWords = Self.rowWords(words)
+        if words.isEmpty { throw CommandFailure("--find takes words of a statement, as 'DROP TABLE orders'") }
+    }
+
+    private struct Match {
+        var time: String
+        var lsn: LSN
+        var gtid: GTID
+        /// The GTID of the transaction before the match.
+        var previous: GTID?
+        var line: String
+    }
+
+    func run(_ inspector: LogInspector, json: Bool) throws {
+        var last: GTID?
+        var count = 0
+        _ = try inspector.inspect { _, batch in
+            for match in matches(in: batch, after: &last) {
+                count += 1
+                show(match, json)
+            }
+        }
+        if count == 0, !json { print("nothing in this node's log has these words") }
+    }
+
+    private func matches(in batch: Batch, after last: inout GTID?) -> [Match] {
+        // Damaged batches are skipped here; `wal inspect` without `--find` reports them.
+        guard let entries = try? batch.entries() else { return [] }
+        var matches: [Match] = []
+        for (index, entry) in entries.enumerated() {
+            guard let gtid = entry.gtid else { continue }
+            for line in TransactionSummary.lines(of: entry.body) where isMatch(line) {
+                let time = batch.header.appendedMs.map {
+                    Date(timeIntervalSince1970: Double($0) / 1_000).formatted(.iso8601)
+                }
+                matches.append(
+                    Match(time: time ?? "?", lsn: batch.first + index, gtid: gtid, previous: last, line: line))
+            }
+            last = gtid
+        }
+        return matches
+    }
+
+    private func show(_ match: Match, _ json: Bool) {
+        if json {
+            let fields = [
+                "time": match.time, "gtid": "\(match.gtid)", "lsn": "\(match.lsn)",
+                "previous_gtid": match.previous?.description,
+                "statement": match.line,
+            ]
+            try? fields.printAsJSON()
+            return
+        }
+        print("\(match.time)  \(match.gtid)  \(match.line.prefix(200))")
+        if let previous = match.previous { print("  the moment before it: wolfscale restore --to-gtid \(previous)") }
+    }
+
+    /// Whether the search words occur in `line` in order. A table also matches without its schema.
+    func isMatch(_ line: String) -> Bool {
+        let found = Self.words(line)
+        return Self.occur(words, in: found) || !rowWords.isEmpty && Self.occur(rowWords, in: found)
+    }
+
+    private static func occur(_ words: [String], in found: [String]) -> Bool {
+        var wanted = words[...]
+        for word in found {
+            guard let next = wanted.first else { break }
+            if word == next || word.hasSuffix("." + next) { wanted.removeFirst() }
+        }
+        return wanted.isEmpty
+    }
+
+    private static func rowWords(_ words: [String]) -> [String] {
+        guard let verb = words.first, ["insert", "replace", "update", "delete"].contains(verb) else { return [] }
+        let names = words.dropFirst().prefix { !["set", "where", "values", "value", "select"].contains($0) }
+        let table = names.filter { !["from", "into", "ignore", "low_priority", "quick", "delayed"].contains($0) }
+        // A REPLACE is logged as the row changes that it made, so only its table is matched.
+        return table.prefix(1).isEmpty ? [] : (verb == "replace" ? [] : [verb]) + table.prefix(1)
+    }
+
+    private static func words(_ text: String) -> [String] {
+        text.lowercased().filter { $0 != "`" }.split { !($0.isLetter || $0.isNumber || "._$@".contains($0)) }.map(
+            String.init)
     }
 }

@@ -2,12 +2,13 @@ import APIModel
 import ClusterCore
 import Probes
 
-/// Which host is upgraded next, what is to be done there, and what stands in the way. Made from what the members report.
+/// The plan for a rolling upgrade, derived from the members' status: the order of hosts, their steps, and what blocks
+/// them.
 struct UpgradePlan: Equatable, Sendable {
     enum Step: String, Sendable, Encodable {
         case installAgent = "install_agent"
         case installMariaDB = "install_mariadb"
-        /// Another release of MariaDB is installed than the one that runs.
+        /// Restart the database, because the installed release of MariaDB differs from the running one.
         case restart
     }
 
@@ -16,41 +17,43 @@ struct UpgradePlan: Equatable, Sendable {
         var role: Role
         var leads: Bool
         var state: MemberState
-        /// Nil when the member does not say.
+        /// The member's software versions; nil if it does not report them.
         var software: MemberSoftware?
         var steps: [Step] = []
-        /// Why the release that is installed there must not start.
+        /// Why the MariaDB release that is installed on the host must not be started.
         var problem: String?
     }
 
     /// A member that is not active. No other host may be interrupted meanwhile.
-    struct Obstacle: Equatable, Sendable {
+    struct BlockingMember: Equatable, Sendable, Encodable {
+        enum CodingKeys: CodingKey { case member, reason }
+
         var member: String
         var reason: String
-        /// The agents are dealing with it.
-        var passes: Bool
+        /// Whether the agents will resolve the condition automatically.
+        var isTransient: Bool
     }
 
-    /// Learners and witnesses, then followers, then the leader.
+    /// The hosts in upgrade order: learners and witnesses, then followers, then the leader.
     var hosts: [Host]
-    var obstacles: [Obstacle]
+    var obstacles: [BlockingMember]
     var warnings: [String]
     /// Until when an upgrade can be undone, and how.
-    var wayBack: String
+    var rollbackAdvice: String
 
-    /// The first host that has something to do; nil when all run the same releases.
+    /// The first host with pending upgrade steps; nil if all run the same releases.
     var next: Host? { hosts.first { !$0.steps.isEmpty } }
 
     func needsRestart(_ id: String) -> Bool { hosts.contains { $0.id == id && $0.steps.contains(.restart) } }
 
-    /// With which this release of WolfScale was tested.
+    /// The MariaDB series with which this release of WolfScale was tested.
     static let testedSeries = [
         ServerVersion.Series(10, 6), ServerVersion.Series(10, 11), ServerVersion.Series(11, 4),
         ServerVersion.Series(11, 8),
     ]
 
     init(_ cluster: ClusterStatus) {
-        let goal = Goal(cluster.members)
+        let goal = TargetVersions(cluster.members)
         hosts = cluster.members
             .map { member in
                 let problem = Self.problem(member.software)
@@ -59,24 +62,23 @@ struct UpgradePlan: Equatable, Sendable {
                     software: member.software, steps: Self.steps(member, goal, hasProblem: problem != nil),
                     problem: problem)
             }
-            .enumerated().sorted { (Self.rank($0.element), $0.offset) < (Self.rank($1.element), $1.offset) }
-            .map(\.element)
+            .sorted { Self.rank($0) < Self.rank($1) }
         obstacles = Self.obstacles(cluster.members)
         warnings = Self.warnings(cluster.members)
-        wayBack = WayBack(hosts).description
+        rollbackAdvice = RollbackPlan.describe(hosts)
     }
 
     private static func rank(_ host: Host) -> Int {
         let part = host.leads ? 2 : host.role == .voter ? 1 : 0
-        // Who is done comes first, then who needs no more than a restart.
+        // Upgraded hosts sort first, then those that only need a restart.
         let progress = host.steps.isEmpty ? 0 : host.steps == [.restart] ? 1 : 2
         return part * 3 + progress
     }
 
     // MARK: One host
 
-    /// The newest releases that a member has.
-    private struct Goal {
+    /// The versions to upgrade to: the newest that any member has.
+    private struct TargetVersions {
         var agent: ServerVersion?
         var mariadb: ServerVersion?
 
@@ -88,7 +90,7 @@ struct UpgradePlan: Equatable, Sendable {
         }
     }
 
-    private static func steps(_ member: MemberStatus, _ goal: Goal, hasProblem: Bool) -> [Step] {
+    private static func steps(_ member: MemberStatus, _ goal: TargetVersions, hasProblem: Bool) -> [Step] {
         guard let software = member.software else { return member.state == .offline ? [] : [.installAgent] }
         var steps: [Step] = []
         if let agent = ServerVersion(software.agent), let newest = goal.agent, agent < newest {
@@ -124,9 +126,9 @@ struct UpgradePlan: Equatable, Sendable {
 
     // MARK: The cluster
 
-    private static func obstacles(_ members: [MemberStatus]) -> [Obstacle] {
+    private static func obstacles(_ members: [MemberStatus]) -> [BlockingMember] {
         let voters = members.filter(\.role.votes)
-        // A learner may be far behind. One whose database is just being restarted is waited for.
+        // A lagging learner does not block the upgrade, but one whose database is restarting does.
         let inactive = members.filter { $0.state != .active && ($0.role.votes || $0.state == .syncing) }
         let answering = voters.count { $0.state != .offline }
         let isLast = voters.count > 2 && answering - 1 < voters.count / 2 + 1
@@ -136,7 +138,7 @@ struct UpgradePlan: Equatable, Sendable {
                 reason = "it is offline; start its agent"
                 if isLast { reason += ". If one more host stopped, no majority would be left to take writes" }
             }
-            return Obstacle(member: member.id, reason: reason, passes: member.state.passes)
+            return BlockingMember(member: member.id, reason: reason, isTransient: member.state.isTransient)
         }
     }
 
@@ -153,7 +155,7 @@ struct UpgradePlan: Equatable, Sendable {
 extension MemberSoftware {
     var runningVersion: ServerVersion? { mariadb.flatMap { ServerVersion($0) } }
     var installedVersion: ServerVersion? { installed.flatMap { ServerVersion($0) } }
-    /// `mariadb-upgrade` has failed there.
+    /// Whether the system tables are from an older series, which means that `mariadb-upgrade` failed.
     var hasOldTables: Bool {
         guard let tables = tables.flatMap({ ServerVersion($0) }), let running = runningVersion else { return false }
         return tables.series < running.series
@@ -161,8 +163,8 @@ extension MemberSoftware {
 }
 
 extension MemberState {
-    /// Whether it becomes active by itself.
-    fileprivate var passes: Bool {
+    /// Whether a member in this state becomes active without intervention.
+    fileprivate var isTransient: Bool {
         switch self {
         case .lagging, .syncing, .joining, .rebuilding, .repairing: true
         case .active, .offline, .needsProvision, .diverged, .stalled: false
@@ -170,36 +172,32 @@ extension MemberState {
     }
 }
 
-/// How an upgrade of MariaDB can be undone. A server cannot read what a newer series has written, and a copy never goes to an
-/// older series. So one member of the older series must be left.
-struct WayBack: Equatable, CustomStringConvertible {
-    private(set) var description: String
-
-    init(_ hosts: [UpgradePlan.Host]) {
+/// Explains how to roll back a MariaDB upgrade. A server cannot read a newer series' files, and is never rebuilt from
+/// one, so a member of the older series must remain.
+enum RollbackPlan {
+    static func describe(_ hosts: [UpgradePlan.Host]) -> String {
         let running = hosts.compactMap { host in
             host.software?.runningVersion.map { (id: host.id, series: $0.series) }
         }
         guard let oldest = running.map(\.series).min(), let newest = running.map(\.series).max() else {
-            description = "No member says which MariaDB it runs."
-            return
+            return "No member says which MariaDB it runs."
         }
         if oldest < newest {
             let new = running.filter { $0.series > oldest }.map(\.id).sorted().joined(separator: ", ")
             let old = running.filter { $0.series == oldest }.map(\.id).sorted()
             let left =
                 old.count == 1 ? "\(old[0]) is the last one that does." : "\(old.joined(separator: ", ")) still do."
-            description =
+            return
                 "You can go back as long as one member runs MariaDB \(oldest). \(left) To take a host back (\(new)), install "
                 + "MariaDB \(oldest) there and run `sudo systemctl restart wolfscale`. The agent then replaces its database by a copy "
                 + "of a member with MariaDB \(oldest)."
-            return
         }
         let waiting = hosts.compactMap { $0.software?.installedVersion?.series }.filter { $0 > newest }.max()
         if let waiting {
-            description =
+            return
                 "You can go back: no database was opened by MariaDB \(waiting) yet. To go back now, install MariaDB \(newest) again."
         } else {
-            description =
+            return
                 "You can go back to another release of MariaDB \(newest): install it and run `sudo systemctl restart wolfscale`. "
                 + "There is no way back to an earlier series, except a backup that was made with it."
         }

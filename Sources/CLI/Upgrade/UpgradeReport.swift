@@ -3,7 +3,7 @@ import ClusterCore
 import Foundation
 
 extension UpgradePlan.Host {
-    /// What to run there.
+    /// The shell commands that upgrade this host.
     var commands: [String] {
         let isManaged = software?.mode != "attached"
         return steps.flatMap { step -> [String] in
@@ -17,13 +17,14 @@ extension UpgradePlan.Host {
 
     private static let packages = "sudo apt-get update && sudo apt-get install mariadb-server mariadb-backup"
     static let managed = [packages, "sudo wolfscale upgrade next"]
-    /// A stopped agent has handed leadership over, and leaves the server running.
+    /// The upgrade commands for an attached server. Stopping the agent transfers leadership, and leaves the server
+    /// running.
     static let attached = [
         "sudo systemctl stop wolfscale", packages, "sudo mariadb-upgrade", "sudo systemctl start wolfscale",
     ]
 }
 
-/// The plan for people.
+/// Formats the upgrade plan for the terminal.
 enum UpgradeReport {
     static func render(_ plan: UpgradePlan) -> String {
         var parts = [table(plan)]
@@ -34,11 +35,11 @@ enum UpgradeReport {
         }
         if !plan.obstacles.isEmpty {
             parts.append(
-                "Do not go on before this is over:\n"
+                "Do not continue until this is resolved:\n"
                     + plan.obstacles.map { "    \($0.member): \($0.reason)" }.joined(separator: "\n"))
         }
         if !plan.warnings.isEmpty { parts.append(plan.warnings.joined(separator: "\n")) }
-        return (parts + [plan.wayBack]).joined(separator: "\n\n")
+        return (parts + [plan.rollbackAdvice]).joined(separator: "\n\n")
     }
 
     private static func table(_ plan: UpgradePlan) -> String {
@@ -73,8 +74,8 @@ enum UpgradeReport {
 }
 
 extension UpgradePlan {
-    /// For `--json`.
-    struct Record: Encodable {
+    /// The upgrade plan as `--json` prints it.
+    struct JSONOutput: Encodable {
         struct Host: Encodable {
             var id: String
             var leads: Bool
@@ -84,31 +85,27 @@ extension UpgradePlan {
             var commands: [String]
             var problem: String?
         }
-        struct Obstacle: Encodable {
-            var member: String
-            var reason: String
-        }
 
         var next: String?
         var hosts: [Host]
-        var obstacles: [Obstacle]
+        var obstacles: [BlockingMember]
         var warnings: [String]
-        var wayBack: String
+        var rollbackAdvice: String
 
         enum CodingKeys: String, CodingKey {
             case next, hosts, obstacles, warnings
-            case wayBack = "way_back"
+            case rollbackAdvice = "way_back"
         }
     }
 
-    var record: Record {
-        Record(
+    var record: JSONOutput {
+        JSONOutput(
             next: next?.id,
             hosts: hosts.map {
-                Record.Host(
+                JSONOutput.Host(
                     id: $0.id, leads: $0.leads, state: $0.state, software: $0.software, steps: $0.steps,
                     commands: $0.commands, problem: $0.problem)
-            }, obstacles: obstacles.map { Record.Obstacle(member: $0.member, reason: $0.reason) }, warnings: warnings,
-            wayBack: wayBack)
+            }, obstacles: obstacles, warnings: warnings,
+            rollbackAdvice: rollbackAdvice)
     }
 }

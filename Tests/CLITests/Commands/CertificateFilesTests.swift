@@ -3,7 +3,7 @@ import Foundation
 import Testing
 import WANLink
 
-@testable import Agent
+@testable import AccessControl
 @testable import CLI
 @testable import Config
 @testable import Platform
@@ -44,7 +44,7 @@ import WANLink
             #expect(try TLSLoader.load(files, node: "a").certificate.name == "a")
             #expect(TLSChecks(configuration).run().allSatisfy { $0.result == .ok })
             let report = CertificateReport(configuration)
-            #expect(report.problem == nil && report.hasAuthorityKey && report.certificates.count == 2)
+            #expect(report.problem == nil && report.hasCAKey && report.certificates.count == 2)
             // Nothing is replaced unless that is said.
             let before = try Data(contentsOf: URL(fileURLWithPath: files.ca))
             #expect(throws: CommandFailure.self) { try run(CertInitCommand.self, ["--config", file]) }
@@ -118,8 +118,8 @@ import WANLink
             CertificateExpiry.warning(material ?? short, now: Date(timeIntervalSinceNow: days * 86_400))
         }
         #expect(warning(0) == nil && warning(74) == nil, "the agent renews it by itself")
-        #expect(warning(75.5)?.contains("ends in 24 days") == true)
-        #expect(warning(99.5)?.contains("ends within a day") == true)
+        #expect(warning(75.5)?.contains("expires in 24 days") == true)
+        #expect(warning(99.5)?.contains("expires within a day") == true)
         #expect(warning(101)?.contains("has expired") == true)
         #expect(warning(101)?.contains("wolfscale cert issue a") == true)
         #expect(warning(3_640, of: long)?.contains("--rotate") == true)
@@ -151,7 +151,7 @@ import WANLink
         try withNode { configuration, file in
             try run(CertInitCommand.self, ["--config", file])
             let files = configuration.tlsFiles
-            let issued = try AuthorityFiles(files).load().issue(node: "a", hosts: [])
+            let issued = try files.loadAuthority().issue(node: "a", hosts: [])
             try issued.keyPEM.write(toFile: files.nextPrivateKey, atomically: true, encoding: .utf8)
             let before = try TLSLoader.load(files, node: "a").certificate
             try issued.certificatePEM.write(toFile: files.certificate, atomically: true, encoding: .utf8)

@@ -1,15 +1,12 @@
+import CoreFoundation
 import Foundation
+import Glibc
 import Probes
 import Testing
 
-@testable import Agent
 @testable import CLI
 @testable import Config
 @testable import Platform
-
-#if canImport(Glibc)
-    import Glibc
-#endif
 
 @Suite struct MachineChecksTests {
     private func configuration(_ text: String = "") throws -> Configuration {
@@ -64,7 +61,7 @@ import Testing
         defer { close(descriptor) }
         #expect(flock(descriptor, LOCK_EX | LOCK_NB) == 0)
         #expect(AgentLock.holder(dataDirectory: folder) == .held)
-        #expect(MachineChecks(configuration).run().contains { $0.message.contains("is in use by an agent that runs") })
+        #expect(MachineChecks(configuration).run().contains { $0.message.contains("is in use by a running agent") })
     }
 
     @Test(arguments: [

@@ -4,7 +4,6 @@ import ClusterCore
 import Foundation
 import Testing
 
-@testable import Agent
 @testable import CLI
 @testable import Config
 @testable import Platform

@@ -5,7 +5,6 @@ import ClusterCore
 import Foundation
 import Testing
 
-@testable import Agent
 @testable import CLI
 @testable import Config
 @testable import DataTransfer
@@ -92,7 +91,7 @@ import Testing
 
     @Test func aBackupIsNotGivenUpForAnOldFailure() {
         func counts(_ failure: String, hasBegun: Bool = false, after seconds: Int = 1) -> Bool {
-            BackupCommand.Now.counts(failure, before: "no folder", hasBegun: hasBegun, after: .seconds(seconds))
+            BackupCommand.BackUpNow.counts(failure, before: "no folder", hasBegun: hasBegun, after: .seconds(seconds))
         }
         #expect(!counts("no folder"))
         #expect(counts("no folder", after: 16) && counts("no folder", hasBegun: true) && counts("disk full"))

@@ -13,7 +13,7 @@ import Testing
         #expect(
             try String(contentsOfFile: rule, encoding: .utf8).hasSuffix("\nd /run/mysqld 0755 \(NSUserName()) - -\n"))
         #expect(FileManager.default.isWritableFile(atPath: root + "/run/mysqld"))
-        try SocketDirectory(of: socket, root: root)?.giveBack(to: NSUserName())
+        try SocketDirectory(of: socket, root: root)?.restoreOwner(to: NSUserName())
         #expect(!FileManager.default.fileExists(atPath: rule))
 
         #expect(SocketDirectory(of: "/run/mysqld.sock", root: root) == nil)

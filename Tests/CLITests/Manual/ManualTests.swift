@@ -2,7 +2,6 @@ import ArgumentParser
 import Foundation
 import Testing
 
-@testable import Agent
 @testable import CLI
 @testable import Config
 
@@ -57,7 +56,7 @@ import Testing
         let page = try ManualPages.read("docs/install.md")
         let told = page.matches(of: /\| (\d+) \| `([a-z_.]+)` \|/).map { [String($0.2), String($0.1)] }
         let real = ["node.bind_address", "api.bind_address", "proxy.bind_address", "database.port"].map { key in
-            let fallback = Setting.all.first { $0.key == key }?.fallback.map { "\($0)" } ?? ""
+            let fallback = Setting.all.first { $0.key == key }?.defaultValue.map { "\($0)" } ?? ""
             return [key, String(fallback.split(separator: ":").last ?? "").filter(\.isNumber)]
         }
         #expect(told == real)

@@ -3,7 +3,6 @@ import APIModel
 import ClusterCore
 import Testing
 
-@testable import Agent
 @testable import CLI
 
 @Suite struct UpgradePlanTests {
@@ -114,12 +113,12 @@ import Testing
 
     @Test func aMemberThatIsNotActiveHoldsUpAllOthers() {
         let offline = plan(member(1), member(2), member(3, nil, state: .offline)).obstacles
-        #expect(offline.map(\.member) == ["db3"] && offline.map(\.passes) == [false])
+        #expect(offline.map(\.member) == ["db3"] && offline.map(\.isTransient) == [false])
         #expect(offline[0].reason.contains("no majority"))
         let five = plan(member(1), member(2), member(3), member(4), member(5, nil, state: .offline)).obstacles
         #expect(five.count == 1 && !five[0].reason.contains("majority"))
-        #expect(plan(member(1), member(2, nil, state: .syncing), member(3)).obstacles.map(\.passes) == [true])
-        #expect(plan(member(1), member(2, state: .diverged)).obstacles.map(\.passes) == [false])
+        #expect(plan(member(1), member(2, nil, state: .syncing), member(3)).obstacles.map(\.isTransient) == [true])
+        #expect(plan(member(1), member(2, state: .diverged)).obstacles.map(\.isTransient) == [false])
     }
 
     @Test func aLearnerThatIsFarBehindHoldsUpNobody() {
@@ -130,14 +129,16 @@ import Testing
     // MARK: The way back
 
     @Test func theWayBackIsOpenWhileOneMemberOfTheOldSeriesIsLeft() {
-        func wayBack(_ members: MemberStatus...) -> String {
-            UpgradePlan(ClusterStatus(leaderID: "db1", term: Term(3), members: members)).wayBack
+        func rollbackAdvice(_ members: MemberStatus...) -> String {
+            UpgradePlan(ClusterStatus(leaderID: "db1", term: Term(3), members: members)).rollbackAdvice
         }
-        #expect(wayBack(member(1), member(2)).contains("another release of MariaDB 10.11"))
-        #expect(wayBack(member(1), member(2, installed: "11.8.9")).contains("no database was opened by MariaDB 11.8"))
-        #expect(wayBack(member(1), member(2, "11.8.9"), member(3)).contains("db1, db3 still do"))
-        #expect(wayBack(member(1), member(2, "11.8.9"), member(3, "11.8.9")).contains("db1 is the last one"))
-        #expect(wayBack(member(1, "11.8.9"), member(2, "11.8.9")).contains("no way back to an earlier series"))
-        #expect(wayBack(member(1, nil)).contains("No member says"))
+        #expect(rollbackAdvice(member(1), member(2)).contains("another release of MariaDB 10.11"))
+        #expect(
+            rollbackAdvice(member(1), member(2, installed: "11.8.9")).contains("no database was opened by MariaDB 11.8")
+        )
+        #expect(rollbackAdvice(member(1), member(2, "11.8.9"), member(3)).contains("db1, db3 still do"))
+        #expect(rollbackAdvice(member(1), member(2, "11.8.9"), member(3, "11.8.9")).contains("db1 is the last one"))
+        #expect(rollbackAdvice(member(1, "11.8.9"), member(2, "11.8.9")).contains("no way back to an earlier series"))
+        #expect(rollbackAdvice(member(1, nil)).contains("No member says"))
     }
 }

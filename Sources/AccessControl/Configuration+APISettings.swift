@@ -1,0 +1,57 @@
+import API
+import Config
+import MariaDBClient
+import WANLink
+
+/// Settings for the HTTP API's server and clients, derived from the configuration.
+extension Configuration {
+    /// The role of loopback callers without a token; nil if they have no access.
+    package var loopbackRole: APIRole? { api.loopbackExempt ? APIRole(rawValue: api.loopbackRole.rawValue) : nil }
+
+    /// The static admin secret in `api.token_file`. Nil if the file holds a token from `wolfscale token create`, which
+    /// keeps its own role.
+    package func apiSecret() throws(ConfigurationError) -> String? {
+        try apiToken().flatMap { IssuedToken($0) == nil ? $0 : nil }
+    }
+
+    /// The CAs that this node trusts when it calls another member's API.
+    package var apiTrust: APITrust.Roots {
+        if let ca = api.tlsCA { return .file(ca) }
+        return api.tlsCertificate == nil && usesTLS ? .cluster(tlsFiles.ca) : .system
+    }
+
+    /// The CAs that CLI commands trust when they call the local agent.
+    package var localAPITrust: APITrust.Roots {
+        guard localAPI?.isLoopback == true, case .some(let own) = api.tlsCertificate else { return apiTrust }
+        return .here(api.tlsCA ?? own)
+    }
+
+    package var apiData: HTTPDataConfiguration {
+        HTTPDataConfiguration(
+            readConsistency: proxy.readConsistency,
+            allowsStaleReads: proxy.staleReads == .allow,
+            causalTimeout: .milliseconds(Int64(proxy.causalTimeoutMs)),
+            queryTimeout: .milliseconds(Int64(api.queryTimeoutMs)), idempotencyHours: api.idempotencyHours)
+    }
+
+    /// The SQL login for HTTP writes. Row lock waits are limited to the API's write timeout.
+    package func writing(_ login: SQLConfiguration) -> SQLConfiguration {
+        var login = login
+        let seconds = max(1, api.writeTimeoutMs / 1_000)
+        login.initStatements.append(
+            """
+            SET SESSION innodb_lock_wait_timeout = LEAST(@@SESSION.innodb_lock_wait_timeout, \(seconds))
+            """)
+        return login
+    }
+
+    /// The SQL login for HTTP queries: each reads one snapshot, and the agent buffers at most one row. The read timeout
+    /// only catches a hung server; the query's own timeout is shorter.
+    package func querying(_ login: SQLConfiguration) -> SQLConfiguration {
+        var login = login
+        login.packetBytesMax = QueryService.rowBytesMax
+        login.readTimeout = .milliseconds(Int64(api.queryTimeoutMs)) + .seconds(5)
+        login.initStatements.append("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+        return login
+    }
+}

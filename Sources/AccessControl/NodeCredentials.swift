@@ -1,0 +1,85 @@
+import API
+import APIModel
+import ClusterCore
+import Config
+import Foundation
+import Logging
+import Platform
+import ReplicatedLog
+import Replication
+import WANLink
+
+/// The certificates, keys and tokens of a node, kept up to date while it runs.
+@NodeLoop
+package final class NodeCredentials: NodeComponent {
+    package let environment: NodeEnvironment
+    /// This node's certificate for peer links; nil if members talk without TLS.
+    package let certificates: MemberCertificate?
+    package nonisolated let tls: ServiceTLS
+    private let network: PeerNetwork
+    private let removed: RemovedMembers
+    private let reloader: FileReloader
+    package nonisolated let apiTokens: APITokenSync
+    /// Authenticates API requests that members forward to each other.
+    package nonisolated let passes: MemberAuthenticator
+
+    package init(_ environment: NodeEnvironment, network: PeerNetwork, removed: RemovedMembers, tls: ServiceTLS) throws
+    {
+        self.network = network
+        self.removed = removed
+        self.tls = tls
+        self.environment = environment
+        passes = MemberAuthenticator(own: environment.identity.number.rawValue)
+        certificates = MemberCertificate(environment, network: network)
+        reloader = FileReloader(clock: environment.clock, logger: environment.logger)
+        apiTokens = try APITokenSync(environment, network: network)
+    }
+
+    package var warnings: [String] { reloader.warnings }
+
+    /// - Parameter keysReloaded: Called with the new encryption keys after a SIGHUP.
+    package func start(keysReloaded: @escaping @NodeLoop (KeyRing) -> Void) {
+        certificates?.start(reloader)
+        tls.register(with: reloader)
+        if cluster.log.cipher != nil || configuration.backup.encryptionKeyFile != nil {
+            // Keys are reloaded only on SIGHUP: data would be lost if it were encrypted with a key that an editor saved
+            // only briefly.
+            reloader.watch("encryption keys", files: [], reload: { [self] in keysReloaded(try await reloadKeys()) })
+        }
+        reloader.start(on: jobs)
+        apiTokens.start()
+    }
+
+    private func reloadKeys() async throws -> KeyRing {
+        let ring = try await BlockingThread.run("keys") { [configuration] in
+            let ring = KeyRing(configuration)
+            try ring.checkLog(.newestSegment)
+            _ = try ring.backupKeys()
+            return ring
+        }
+        cluster.log.cipher?.update(active: try ring.logKey(), others: ring.all)
+        return ring
+    }
+
+    package func renewCertificate(isStolen: Bool) async throws(AdministrationError) -> RenewedCertificate {
+        guard let certificates else {
+            throw .refused(reason: "members talk without TLS here; see `wolfscale cert init`")
+        }
+        let fresh: CertificateDetails
+        do { fresh = try await certificates.renew(replacesKey: isStolen) } catch { throw .refused(reason: "\(error)") }
+        if isStolen {
+            learn(renewedKeys: [identity.nodeID: fresh.issuedAt])
+            peers.sendReport()
+        }
+        return RenewedCertificate(notAfter: fresh.notAfter.formatted(.iso8601))
+    }
+
+    /// Records that members replaced their stolen keys, and closes links that use the older certificates.
+    package func learn(renewedKeys: [String: Date]) {
+        guard removed.learn(renewed: renewedKeys) else { return }
+        logger.notice(
+            "older certificates of members whose key was stolen are refused",
+            metadata: ["ids": "\(renewedKeys.keys.sorted().joined(separator: ","))"])
+        network.closeExpired { removed.objection(to: $0) }
+    }
+}

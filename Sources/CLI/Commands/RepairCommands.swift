@@ -1,0 +1,96 @@
+import APIModel
+import ArgumentParser
+import Foundation
+import MariaDBServer
+import Platform
+
+struct RebuildCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "rebuild", abstract: "Replace a member's database by a copy of another member's.",
+        discussion: """
+            The member's own data is removed once the copy follows the log. Writes continue meanwhile. Interrupting this command does \
+            not stop the copy.
+            """)
+
+    @OptionGroup var options: ConfigurationOptions
+    @Argument(help: "The member's node.id.") var node: String
+    @Option(help: "The node.id of the member to copy; the nearest good follower if not given.") var from: String?
+    @Option(help: "The highest rate of the transfer, in MB a second.") var rate: Double?
+    @Flag(help: "Do not wait until the copy is in place.") var noWait = false
+    @Flag(help: "Do not ask for confirmation.") var yes = false
+    @Flag(help: "Print the member as JSON when done, and nothing else.") var json = false
+
+    func run() async throws {
+        let api = try LocalAPI(options.load())
+        if !yes { try Confirmation.askAtTerminal("The database of \(node) will be replaced by a copy.") }
+        let request = RebuildRequest(from: from, rateMB: rate)
+        let body = try await api.send(.post, LocalAPI.path(ofMember: node) + "/rebuild", body: request)
+        let asked = try api.decode(MemberStatus.self, from: body)
+        if noWait, json { return body.printAsIs() }
+        if noWait { return print("\(node) was asked to replace its database; `wolfscale members` shows how far it is") }
+        try await follow(api, since: asked.copiedAt)
+    }
+
+    /// Prints the rebuild's progress until it ends. `previous` is the time of the member's last rebuild before this
+    /// one.
+    private func follow(_ api: LocalAPI, since previous: String?) async throws {
+        var progress = ProgressPrinter(isQuiet: json)
+        var hasBegun = false
+        let asked = ContinuousClock.now
+        while true {
+            try await Task.sleep(for: .milliseconds(500))
+            let cluster = try await api.cluster()
+            guard let member = cluster.members.first(where: { $0.id == node }) else {
+                throw CommandFailure("\(node) is not a member any more")
+            }
+            if let failure = member.rebuild?.failure { throw CommandFailure("\(node) keeps its database: \(failure)") }
+            // A small database may be rebuilt entirely between two polls.
+            hasBegun = hasBegun || member.state == .rebuilding || member.copiedAt != previous
+            if hasBegun, member.state == .active, member.condition == nil {
+                if json { return try member.printAsJSON() }
+                return print("\(node) has a new database and follows the log")
+            }
+            if !hasBegun, member.state == .active, ContinuousClock.now - asked > .seconds(30) {
+                throw CommandFailure("\(node) has not begun; see its log")
+            }
+            let text =
+                member.rebuild?.description ?? member.condition?.action ?? member.condition?.reason
+                ?? member.state.rawValue
+            progress.show("\(node): \(text)")
+        }
+    }
+}
+
+struct PauseCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "pause", abstract: "Stop automatic repairs in the whole cluster, for maintenance by hand.",
+        discussion: """
+            The agents still report what is wrong with a database, and leave it as it is. Commits still need a majority, and a dead \
+            leader is still replaced. `wolfscale resume` ends the pause; it also expires automatically.
+            """)
+
+    @OptionGroup var options: RequestOptions
+    @Option(name: .customLong("for"), help: "For how long: 90s, 30m, 1h; at most 7d.") var duration = "1h"
+
+    func run() async throws {
+        guard let seconds = DurationArgument.seconds(duration, atMost: 7 * 86_400) else {
+            throw ValidationError("--for takes a time like 90s, 30m or 1h, at most 7d")
+        }
+        try await options.show(.post, "/cluster/pause", body: PauseRequest(seconds: seconds)) { (result: PauseResult) in
+            "repairs are paused until \(result.pausedUntil ?? "now"); `wolfscale resume` ends that"
+        }
+    }
+}
+
+struct ResumeCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "resume", abstract: "Let the agents repair databases again, after `wolfscale pause`.")
+
+    @OptionGroup var options: RequestOptions
+
+    func run() async throws {
+        try await options.show(.post, "/cluster/pause", body: PauseRequest(seconds: 0)) { (_: PauseResult) in
+            "the agents repair databases again"
+        }
+    }
+}

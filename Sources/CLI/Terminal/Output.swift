@@ -1,0 +1,68 @@
+import Foundation
+import Platform
+
+/// Asks the user to confirm an action. The prompt goes to standard error, so that `--json` output stays parseable.
+enum Confirmation {
+    static func ask(_ question: String) throws(CommandFailure) {
+        FileHandle.standardError.write(Data("\(question) Type yes to continue: ".utf8))
+        guard readLine() == "yes" else { throw CommandFailure("nothing was done") }
+    }
+
+    /// Asks only if standard input is a terminal. For actions that do not interrupt service, so scripts need no
+    /// `--yes`.
+    static func askAtTerminal(_ question: String) throws(CommandFailure) {
+        if isatty(STDIN_FILENO) == 1 { try ask(question) }
+    }
+}
+
+/// Prints the progress of a polled operation, skipping a line that repeats the previous one.
+struct ProgressPrinter {
+    let isQuiet: Bool
+    var previous = ""
+
+    mutating func show(_ line: String) {
+        if !isQuiet, line != previous { print(line) }
+        previous = line
+    }
+}
+
+/// Prints a line on standard error, so that standard output holds only the command's result.
+func printError(_ line: String) { FileHandle.standardError.write(Data((line + "\n").utf8)) }
+
+/// Prints a line immediately, even if standard output is not a terminal.
+func printUnbuffered(_ line: String) { FileHandle.standardOutput.write(Data((line + "\n").utf8)) }
+
+extension Encodable {
+    /// Prints the value for `--json`: on one line, or with `pretty` indented and sorted.
+    func printAsJSON(pretty: Bool = false, keys: JSONEncoder.KeyEncodingStrategy = .useDefaultKeys) throws {
+        let encoder = JSONEncoder()
+        encoder.keyEncodingStrategy = keys
+        if pretty { encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes] }
+        try encoder.encode(self).printAsIs()
+    }
+}
+/// A plain-text table whose columns are as wide as their widest cell.
+struct TextTable {
+    private var rows: [[String]]
+    private let rightAligned: Set<Int>
+
+    init(_ header: [String], rightAligned: Set<Int> = []) {
+        rows = [header]
+        self.rightAligned = rightAligned
+    }
+
+    mutating func add(_ row: [String]) { rows.append(row) }
+
+    func render() -> String {
+        let columns = rows.map(\.count).max() ?? 0
+        let widths = (0..<columns).map { column in rows.map { $0.count > column ? $0[column].count : 0 }.max() ?? 0 }
+        return rows.map { row in
+            let cells = row.enumerated().map { column, cell in
+                let space = String(repeating: " ", count: widths[column] - cell.count)
+                return rightAligned.contains(column) ? space + cell : cell + space
+            }
+            let line = cells.joined(separator: "  ")
+            return String(line.reversed().drop { $0 == " " }.reversed())
+        }.joined(separator: "\n")
+    }
+}

@@ -1,0 +1,130 @@
+import CLinux
+import CoreFoundation
+import Foundation
+import Glibc
+import Probes
+import Synchronization
+
+/// The release number that `wolfscale --version` and `GET /status` report.
+package enum AgentVersion {
+    package static let text = "0.1.0"
+    /// The path of the running executable, for commands that start an agent.
+    package static let executable = "/proc/self/exe"
+}
+
+/// Tunes malloc so that a long-running agent returns unused memory to the kernel.
+///
+/// By default, glibc raises its mmap threshold to the largest allocation ever freed (up to 32 MB), and caches smaller
+/// ones in eight arenas per core. After a catch-up with large transactions, tens of unused megabytes stay resident.
+/// With a fixed threshold, large buffers are released immediately. See mallopt(3).
+package enum AllocatorTuning {
+    /// malloc's mmap threshold. Log batches of ordinary size stay below it.
+    private static let mmapThresholdBytes: Int32 = 1 << 20
+    /// malloc's trim threshold. With glibc's default of 128 KB, each chunk of a catch-up released its pages and faulted
+    /// in new ones, which was half the cost of compressing it.
+    private static let trimThresholdBytes: Int32 = 4 << 20
+    private static let arenas: Int32 = 4
+
+    package static func apply() {
+        wolfscale_tune_allocator(mmapThresholdBytes, trimThresholdBytes, arenas)
+    }
+}
+
+/// CPU, memory and descriptor metrics of the agent's process, under Prometheus' standard names.
+package enum ProcessMetrics {
+    private static let startTime = Date().timeIntervalSince1970
+
+    /// Collects the process metrics. Values that `/proc` does not provide are omitted.
+    package static func families() -> [MetricFamily] {
+        var usage = rusage()
+        getrusage(__rusage_who_t(RUSAGE_SELF.rawValue), &usage)
+        let cpu =
+            Double(usage.ru_utime.tv_sec + usage.ru_stime.tv_sec)
+            + Double(usage.ru_utime.tv_usec + usage.ru_stime.tv_usec) / 1e6
+        let descriptors = try? FileManager.default.contentsOfDirectory(atPath: "/proc/self/fd")
+        let pages =
+            FileManager.default.text(atPath: "/proc/self/statm")?.split(separator: " ").compactMap { Double($0) } ?? []
+        let pageBytes = Double(sysconf(Int32(_SC_PAGESIZE)))
+        var limit = rlimit()
+        let hasLimit = getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit) == 0
+        return [
+            .counter("process_cpu_seconds_total", "User and system time of the agent.", cpu),
+            .gauge(
+                "process_resident_memory_bytes", "Resident memory of the agent.",
+                pages.count > 1 ? pages[1] * pageBytes : nil),
+            .gauge(
+                "process_virtual_memory_bytes", "Virtual memory of the agent.",
+                pages.isEmpty ? nil : pages[0] * pageBytes),
+            .gauge("process_open_fds", "Open file descriptors of the agent.", descriptors.map { Double($0.count) }),
+            .gauge(
+                "process_max_fds", "The most file descriptors that the agent may open.",
+                hasLimit ? Double(limit.rlim_cur) : nil),
+            .gauge("process_start_time_seconds", "When the agent started, in seconds since 1970.", startTime),
+        ]
+    }
+
+    /// Records the process's start time. Call it at startup.
+    package static func begin() { _ = startTime }
+
+}
+
+/// Reports once when all of the agent's services are ready, so that systemd units ordered after the agent find the API
+/// and the proxy listening.
+package final class Readiness: Sendable {
+    package enum Service: Sendable, Hashable { case node, api, proxy }
+
+    private let awaited: Mutex<Set<Service>>
+    private let ready: @Sendable () -> Void
+
+    package init(awaiting services: Set<Service>, ready: @escaping @Sendable () -> Void) {
+        awaited = Mutex(services)
+        self.ready = ready
+    }
+
+    package func reached(_ service: Service) {
+        let isLast = awaited.withLock { $0.remove(service) != nil && $0.isEmpty }
+        if isLast { ready() }
+    }
+}
+
+/// Reports the agent's state to systemd (`sd_notify(3)`), if systemd started it.
+package enum SystemdNotifier {
+    /// - Parameter state: `sd_notify` assignments such as `READY=1`, one per line.
+    package static func send(_ state: String) {
+        guard let path = ProcessInfo.processInfo.environment["NOTIFY_SOCKET"], !path.isEmpty else { return }
+        let descriptor = socket(AF_UNIX, Int32(SOCK_DGRAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
+        guard descriptor >= 0 else { return }
+        defer { close(descriptor) }
+        var address = sockaddr_un()
+        address.sun_family = sa_family_t(AF_UNIX)
+        var bytes = Array(path.utf8)
+        // An abstract socket is written with @ in front, and begins with a NUL.
+        if bytes[0] == UInt8(ascii: "@") { bytes[0] = 0 }
+        guard bytes.count < MemoryLayout.size(ofValue: address.sun_path) else { return }
+        withUnsafeMutableBytes(of: &address.sun_path) { $0.copyBytes(from: bytes) }
+        let length = socklen_t(MemoryLayout<sa_family_t>.size + bytes.count)
+        _ = withUnsafePointer(to: &address) { pointer in
+            pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) {
+                sendto(descriptor, state, state.utf8.count, Int32(MSG_NOSIGNAL), $0, length)
+            }
+        }
+    }
+}
+
+/// Handles Unix signals in ordinary code, on a dispatch queue.
+package enum SignalTrap {
+    private static let sources = Mutex<[any DispatchSourceSignal]>([])
+
+    /// Replaces the default action of `signals` by `handler` for the rest of the process's life.
+    package static func install(_ signals: [CInt], handler: @escaping @Sendable () -> Void) {
+        for number in signals {
+            signal(number, SIG_IGN)
+            sources.withLock { sources in
+                let source = DispatchSource.makeSignalSource(signal: number, queue: .global())
+                source.setEventHandler(handler: handler)
+                source.resume()
+                sources.append(source)
+            }
+        }
+    }
+}

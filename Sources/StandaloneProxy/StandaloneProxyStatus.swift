@@ -1,0 +1,46 @@
+import API
+import APIModel
+import AccessControl
+import Platform
+import Probes
+import Proxy
+
+/// The health, status and metrics of a standalone proxy.
+package struct StandaloneProxyStatus: ProxyInformation {
+    let proxy: MySQLProxy
+    let poller: ClusterPoller
+    let tls: ServiceTLS
+
+    package init(proxy: MySQLProxy, poller: ClusterPoller, tls: ServiceTLS) {
+        self.proxy = proxy
+        self.poller = poller
+        self.tls = tls
+    }
+
+    package func health() async -> Health {
+        let view = proxy.view
+        guard view.leader == nil, view.replicas.isEmpty else { return .ok }
+        return .failing(reason: view.reason)
+    }
+
+    package func status() async -> ProxyStatus {
+        let view = proxy.view
+        return ProxyStatus(
+            version: AgentVersion.text, clients: .init(connected: proxy.connectionCount, max: proxy.connectionsMax),
+            writes: view.leader.map { .init(address: "\($0.address)") },
+            reason: view.leader == nil ? view.reason : nil,
+            reads: view.replicas.map { .init(address: "\($0.address)", weight: $0.weight) }, members: poller.members)
+    }
+
+    package func metrics() async -> [MetricFamily] {
+        [
+            .each(
+                .gauge, "wolfscale_build_info", "Always 1. The label is the version of the agent.", [AgentVersion.text]
+            ) { (["version": $0], 1) },
+            .gauge("wolfscale_healthy", "1 while GET /health answers 200.", await health() == .ok),
+            .each(
+                .gauge, "wolfscale_proxy_member_answers", "1 for members whose API answers.", poller.members
+            ) { (["api": $0.api], $0.answers ? 1 : 0) },
+        ] + (await proxy.metrics) + tls.metrics + ProcessMetrics.families()
+    }
+}
