@@ -11,10 +11,10 @@ func galeraNode(binlog: String = "", replicated: String = "", localDomain: UInt3
         isConnected: true, isDesynced: false, rejectsQueries: "NONE", donorRejectsQueries: false, stateID: "a",
         confID: 1,
         clusterSize: 1, nodeID: "1", nodeName: "a1", members: nil, receiveQueue: 0, flowControlPausedNs: 0,
-        lastCommitted: 0, certificationFailures: 0, serverID: 101, domain: 1,
+        lastCommitted: 0, serverID: 101, domain: 1,
         slavePosition: GTIDPosition(replicated) ?? GTIDPosition(),
         binlogPosition: GTIDPosition(binlog) ?? GTIDPosition(),
-        binlogState: GTIDState(), isReadOnly: false, channel: nil, versionText: "", localDomain: localDomain,
+        binlogState: GTIDState(), isReadOnly: false, channel: nil, localDomain: localDomain,
         writeSetBytesMax: 1_024)
 }
 
@@ -24,27 +24,27 @@ func instant(seconds: Double) -> Instant { Instant(nanoseconds: UInt64(seconds *
     private let stopped = ReplicaChannel(["Slave_IO_Running": "Yes", "Slave_SQL_Running": "No"])
 
     @Test func anApplierThatKeepsStoppingWithoutAnErrorNamesTheWriteSetLimit() {
-        var stops = ChannelStops()
+        var stops = ChannelStopTracker()
         let node = galeraNode(replicated: "1-101-7")
         let found = (1...3).map { _ in stops.record(stopped, of: node, at: "b1", hasBacklog: true) }
-        #expect(found.map(\.isLasting) == [false, false, true])
+        #expect(found.map(\.isPersistent) == [false, false, true])
         #expect(found[2].reason.contains("wsrep_max_ws_size (1024 bytes)"))
         #expect(stops.unresolved(at: node.slavePosition) != nil)
         #expect(stops.unresolved(at: galeraNode(replicated: "1-101-8").slavePosition) == nil)
     }
 
     @Test func stopsAreHarmlessWithProgressBetweenThemOrWithNothingToApply() {
-        var stops = ChannelStops()
+        var stops = ChannelStopTracker()
         for sequence in 1...5 {
             let moving = stops.record(
                 stopped, of: galeraNode(replicated: "1-101-\(sequence)"), at: "b1", hasBacklog: true)
             let idle = stops.record(stopped, of: galeraNode(replicated: "1-101-9"), at: "b1", hasBacklog: false)
-            #expect(!moving.isLasting && !idle.isLasting)
+            #expect(!moving.isPersistent && !idle.isPersistent)
         }
     }
 
     @Test func lagGrowsWhileTheApplierIsStoppedHoweverLong() {
-        var clock = LagClock(now: .zero)
+        var clock = ReplicationLagTracker(now: .zero)
         for second in 1...5_000 {
             clock.record(LSN(UInt64(second)), applied: LSN(9), now: instant(seconds: Double(second)))
         }
@@ -54,7 +54,7 @@ func instant(seconds: Double) -> Instant { Instant(nanoseconds: UInt64(seconds *
     }
 
     @Test func lagGrowsWhileTheLinkIsDownAndFallsOnlyWithTheBacklog() {
-        var clock = LagClock(now: .zero)
+        var clock = ReplicationLagTracker(now: .zero)
         clock.record(LSN(5), applied: LSN(5), now: instant(seconds: 1))
         #expect(clock.lag(applied: LSN(5), now: instant(seconds: 2)) == .zero)
         #expect(clock.lag(applied: LSN(5), now: instant(seconds: 61)) == .seconds(60))

@@ -9,9 +9,9 @@ import Testing
     private let fed = BridgeState.following(.running(EndpointID(0)))
 
     private func find(
-        _ state: BridgeState, isSource: Bool, _ change: (inout SiteProblem.View) -> Void = { _ in }
+        _ state: BridgeState, isSource: Bool, _ change: (inout SiteProblem.SiteSnapshot) -> Void = { _ in }
     ) -> SiteProblem? {
-        var view = SiteProblem.View(state: state, isSource: isSource, noNode: nil, other: "bridge-b")
+        var view = SiteProblem.SiteSnapshot(state: state, isSource: isSource, noNodeReason: nil, other: "bridge-b")
         change(&view)
         return SiteProblem.find(view)
     }
@@ -23,22 +23,26 @@ import Testing
 
     @Test func lostDatabasesAreNamedWithTheCommandThatMovesTheWrites() throws {
         let searching = BridgeState.sourcing(.searching(reason: "a1 is unreachable"), term: Term(2))
-        let lost = try #require(find(searching, isSource: true) { $0.noNode = "a1 is unreachable" })
+        let lost = try #require(find(searching, isSource: true) { $0.noNodeReason = "a1 is unreachable" })
         #expect(lost.reason.hasPrefix("applications cannot write") && lost.reason.hasSuffix("a1 is unreachable"))
         #expect(lost.advice?.contains("`wolfscale switchover --force` on bridge-b") == true)
-        let witnessed = find(searching, isSource: true) { ($0.noNode, $0.hasWitness) = ("a1 is unreachable", true) }
+        let witnessed = find(searching, isSource: true) {
+            ($0.noNodeReason, $0.hasWitness) = ("a1 is unreachable", true)
+        }
         #expect(witnessed?.action == "handing over to bridge-b")
-        let other = find(fed, isSource: false) { $0.noNode = "a1 is unreachable" }
+        let other = find(fed, isSource: false) { $0.noNodeReason = "a1 is unreachable" }
         #expect(other?.reason.hasPrefix("nothing arrives") == true && other?.advice?.contains("--force") == false)
     }
 
     @Test func aStalledApplierIsReportedAtOnceAndFailsTheHealthCheckLater() {
-        #expect(find(fed, isSource: false) { $0.standstill = .pausing }?.isBrief == true)
-        #expect(find(fed, isSource: false) { $0.standstill = .applying }?.isBrief == false)
+        #expect(find(fed, isSource: false) { $0.stall = .applierPaused }?.isBrief == true)
+        #expect(find(fed, isSource: false) { $0.stall = .applierStalled }?.isBrief == false)
     }
 
     @Test func aClusterWithoutAPrimaryComponentNeedsAnotherCommand() {
-        let problem = find(running, isSource: true) { ($0.noNode, $0.hasNoComponent) = ("a1 is non-primary", true) }
+        let problem = find(running, isSource: true) {
+            ($0.noNodeReason, $0.hasNonPrimaryNode) = ("a1 is non-primary", true)
+        }
         #expect(problem?.advice?.contains("pc.bootstrap=YES") == true)
     }
 
@@ -51,20 +55,20 @@ import Testing
     }
 
     @Test func whatStandsStillIsNamed() {
-        for standstill in [SiteProblem.Standstill.capture, .fullLog] {
-            #expect(find(running, isSource: true) { $0.standstill = standstill } != nil)
+        for stall in [SiteProblem.ReplicationStall.capture, .fullLog] {
+            #expect(find(running, isSource: true) { $0.stall = stall } != nil)
         }
-        for standstill in [SiteProblem.Standstill.applying, .fetching(reason: "error 2003")] {
-            #expect(find(fed, isSource: false) { $0.standstill = standstill } != nil)
+        for stall in [SiteProblem.ReplicationStall.applierStalled, .fetching(reason: "error 2003")] {
+            #expect(find(fed, isSource: false) { $0.stall = stall } != nil)
         }
         #expect(find(running, isSource: true) { $0.isWritable = false }?.reason.contains("read-only") == true)
     }
 
     @Test func standingStillIsToldFromBeingSlow() {
-        var clock = StandstillClock()
-        let start = ContinuousClock.now
+        var clock = StallTimer()
+        let start = Instant.zero
         func look(_ progress: String?, _ second: Int) -> Duration {
-            clock.look(progress, now: start + .seconds(second))
+            clock.observe(progress, now: start + .seconds(second))
         }
         #expect([look("1", 0), look("2", 5), look("2", 8)] == [.zero, .zero, .seconds(3)])
         #expect([look(nil, 9), look("2", 10), look("2", 11)] == [.zero, .zero, .seconds(1)])

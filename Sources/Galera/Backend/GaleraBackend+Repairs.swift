@@ -2,47 +2,49 @@ import APIModel
 import ClusterCore
 import Logging
 import MariaDBClient
+import NIOPosix
+import Orphans
 import Platform
 import Probes
 import Reconciler
-import ReplicatedLog
 import Replication
 
-/// What helps a site that cannot go on by itself.
+/// The administrator's commands for a site that cannot recover automatically.
 extension GaleraBackend: SiteRepair {
     package var siteRepair: (any SiteRepair)? { self }
     package var reloadStatus: SiteReloadStatus { reload.status }
-    package var catalogLogin: SQLConfiguration? { bridge.site.endpoints.first.map(bridge.login(to:)) }
-    package func conflict() async throws -> BridgeConflict? { try await bridge.conflict() }
+    package var catalogLogin: SQLConfiguration? { site.endpoints.first?.login }
+    package func conflict() async throws -> BridgeConflict? { try await bridge.channel.conflict() }
 
-    /// Lets the site try again. Accepted orphans become part of what this cluster held before: never shipped, no longer in the way.
+    /// Runs `wolfscale bridge retry`. Accepted orphans stay in this cluster: they are never shipped, and no longer
+    /// block it.
     package func retryBridge(acceptingOrphans: Bool) async throws(AdministrationError) -> BridgeRetry {
-        let before = bridge.bridge.state.name
-        if bridge.site.choice.id == nil,
-            bridge.site.endpoints.contains(where: { $0.tracker.assessment.verdict == .mismatched })
+        let before = site.state.name
+        if site.choice.id == nil,
+            site.endpoints.contains(where: { $0.verdict == .mismatched })
         {
-            try await recogniseCluster(acceptingOrphans: acceptingOrphans)
-        } else if acceptingOrphans, case .following(.faulted) = bridge.bridge.state {
+            try await adoptNewCluster(acceptingOrphans: acceptingOrphans)
+        } else if acceptingOrphans, case .following(.faulted) = site.state {
             try await acceptCorrection()
         } else if acceptingOrphans {
             try await acceptOrphans()
         }
         history.record(
             "bridge.retry", "asked for, while the site was \(before)\(acceptingOrphans ? "; orphans accepted" : "")")
-        bridge.site.releaseQuarantine()
+        site.releaseQuarantine()
         bridge.retry()
         return BridgeRetry(before: before)
     }
 
-    /// The site's cluster has a new UUID: it was bootstrapped without `grastate.dat`, or made from a copy. No write is given up
-    /// without an export and the administrator's consent. (I19)
-    private func recogniseCluster(acceptingOrphans: Bool) async throws(AdministrationError) {
+    /// Adopts a cluster with a new UUID, as after a bootstrap without `grastate.dat` or from a copy. No write is
+    /// abandoned without an export and the administrator's consent. (I19)
+    private func adoptNewCluster(acceptingOrphans: Bool) async throws(AdministrationError) {
         do {
             let found = try await SiteCluster.find(configuration, bridge)
-            guard let known = bridge.identity else {
+            guard let known = site.galeraIdentity else {
                 throw AgentError("this agent is not a member of the bridge; run `wolfscale join` first")
             }
-            let logged = try await bridge.position(through: cluster.last)
+            let logged = try await site.position(through: cluster.last)
             switch try await found.history(after: logged) {
             case .continuesLog: return try await reload.setGalera(found.renaming(known))
             case .empty: break
@@ -51,9 +53,9 @@ extension GaleraBackend: SiteRepair {
                 try await reload.exportOwnWrites(of: found)
             }
             try await reload.setGalera(found.identity(accepting: nil))
-            let seen = try await bridge.look(at: found.endpoint)
-            try await bridge.continueCount(at: found.endpoint, seen, after: logged)
-            // That was a transaction of its own.
+            let seen = try await found.endpoint.observe(inSync: true)
+            try await site.advanceSequence(at: found.endpoint, seen, after: logged)
+            // Advancing the GTID sequence logged transactions, which must be accepted too.
             try await reload.setGalera(found.identity(accepting: nil))
         } catch { throw .refused(reason: "\(error)") }
     }
@@ -72,28 +74,138 @@ extension GaleraBackend: SiteRepair {
         return reload.status
     }
 
-    /// The log cannot go on where it ends, so it goes on from now. What is between is in the copy that the other site is about to get: it
-    /// becomes part of the baseline, without which no site is fed.
+    /// Resumes the capture at the current position if no node has the binlogs that continue the log. The gap is in the
+    /// copy that the other site is about to load. It becomes part of the baseline, which every standby site must hold.
     func skipLostBinlogs() async throws {
-        guard !bridge.capture.isAttached, var galera = bridge.identity else { return }
-        switch bridge.bridge.state {
+        guard !bridge.capture.isAttached, var galera = site.galeraIdentity else { return }
+        switch site.state {
         case .sourcing, .promoting(.connecting, _): break
         default: return
         }
-        let need = bridge.need(after: try await bridge.position(through: cluster.last))
+        let need = site.need(after: try await site.position(through: cluster.last))
         var baseline = galera.baselineState
-        for endpoint in bridge.site.endpoints where !bridge.site.isOutside(endpoint) {
-            // A node that is down may still have them.
-            let seen = try await bridge.look(at: endpoint)
+        for endpoint in site.endpoints where !site.isOutside(endpoint) {
+            // This throws for a node that is down, because it may still have the binlogs.
+            let seen = try await endpoint.observe(inSync: true)
             guard need.missing(whenLogsBeginAfter: seen.binlogStart) != nil else { return }
-            baseline.advance(to: GTIDState(seen.binlogState.gtids.filter { $0.domain == galera.domain }))
+            baseline.advance(to: seen.binlogState.restricted(to: [galera.domain]))
         }
         galera.baseline = baseline.description
         try await reload.setGalera(galera)
         logger.warning(
-            "the binary logs that the bridge needs are gone; it goes on from now, and the other site gets a copy",
+            "the binary logs that the bridge needs are gone; it resumes at the current position, and the other site gets a copy",
             metadata: ["position": "\(baseline)"])
         history.record(
-            "site.reload", "the log goes on after \(baseline), because the nodes no longer have what comes before")
+            "site.reload", "the log continues after \(baseline), because the nodes no longer have what comes before")
+    }
+}
+
+/// Lets a diverged site rejoin once its orphans are dealt with.
+extension GaleraBackend {
+    private static let comparisonTimeout = Duration.seconds(30)
+    private static let exportTimeout = Duration.seconds(20)
+    private static let leaderTimeout = Duration.seconds(3)
+
+    package var isDiverged: Bool { state == .diverged }
+    package var leaderReport: PeerReport? { exporter.leaderReport }
+
+    /// Compares a site whose applier has stopped with the log, and accepts what was written there since.
+    private func acceptCorrection() async throws(AdministrationError) {
+        try await requireLeader()
+        bridge.retry()
+        try await administer {
+            try await clock.wait(upTo: Self.comparisonTimeout) { isDiverged || site.state.isRunning }
+            try await awaitExport()
+        }
+        if isDiverged { try await acceptOrphans() }
+    }
+
+    /// A site reports that it has diverged a moment before its export is complete.
+    package func awaitExport() async throws {
+        try await clock.wait(upTo: Self.exportTimeout, pollingEvery: .milliseconds(50)) {
+            !isDiverged || orphans.map { OrphanFolder(directory: $0.directory).hasRejoined } == false
+        }
+    }
+
+    /// Throws unless a leader answers, which must record the rejoin. Call this before the site is changed in any way.
+    private func requireLeader() async throws(AdministrationError) {
+        let answers = try? await clock.wait(upTo: Self.leaderTimeout) {
+            cluster.isLeader || cluster.leader.flatMap(cluster.recentReport(of:)) != nil
+        }
+        if answers == true { return }
+        throw .refused(
+            reason: "the primary site's agent does not answer, so nothing was changed. Start it, or restore the link. "
+                + "If that site is lost, first run `wolfscale switchover --force` here")
+    }
+
+    /// Keeps the site's data as it is. Orphans that the primary has applied are undone first, if they are still here:
+    /// replication is about to bring them back.
+    private func acceptOrphans() async throws(AdministrationError) {
+        guard isDiverged, site.chosen != nil, exporter.latest != nil else {
+            throw .refused(reason: "the site is \(site.state.name): only exported orphans can be accepted")
+        }
+        try await requireLeader()
+        try await administer {
+            var export = try await exporter.currentExport()
+            // If this site leads, the old primary is lost, and will replicate no orphans back.
+            let applied = cluster.isLeader ? [] : await findApplied(export.folder)
+            if !applied.isEmpty {
+                // If the undo is impossible, an administrator has changed those rows, presumably to undo them.
+                _ = try await exporter.undoOrphans(of: export.folder, only: applied, isDryRun: false)
+                export = try await exporter.currentExport()
+            }
+            try await exporter.accept(through: export.through)
+            try await threads.runIfActive { [folder = export.folder] in
+                if folder.summary.state.isPending { try folder.setState(.accepted) }
+                try folder.markRejoined()
+            }
+        }
+    }
+
+    /// A site must be able to rejoin while the primary's databases are down, so a failure is only logged.
+    private func findApplied(_ folder: OrphanFolder) async -> Set<String> {
+        do { return try await OrphanSender(folder, environment).findApplied() } catch {
+            logger.warning(
+                "cannot ask the primary which orphans it has applied; none of them is undone here",
+                metadata: ["error": "\(error)"])
+            return []
+        }
+    }
+
+    /// Undoes the orphans in the site's current export, and lets the site follow the primary.
+    ///
+    /// - Returns: why the site needs a reload instead; nil when it rejoins.
+    package func rejoin(undoing folder: OrphanFolder, isDryRun: Bool) async throws -> String? {
+        if cluster.divergedAt != nil, exporter.lastSharedEntry == nil { return SiteOrphanExporter.noSharedHistory }
+        if let obstacle = try await exporter.undoOrphans(of: folder, isDryRun: isDryRun) { return obstacle }
+        if isDryRun { return nil }
+        // The undo is a transaction too, so the export's GTID range must be extended.
+        let export = try await exporter.currentExport()
+        guard export.folder.name == folder.name else { throw Self.newerOrphans(export.folder) }
+        do { try await exporter.accept(through: export.through) } catch {
+            throw AgentError(
+                "the orphans are undone at this site and kept in the export, but it has not rejoined: \(error). Repeat this command"
+            )
+        }
+        bridge.retry()
+        try await threads.runIfActive { try folder.markRejoined() }
+        history.record("bridge.retry", "the orphans in \(folder.name) are undone, and the site rejoins")
+        return nil
+    }
+
+    package func isWaiting(for folder: OrphanFolder) async throws -> Bool {
+        guard isDiverged else { return false }
+        try await requireLeader()
+        try await awaitExport()
+        let current = try await exporter.currentExport().folder
+        if current.name == folder.name { return true }
+        guard try await threads.runIfActive({ folder.summary.state }) == .superseded else { return false }
+        throw Self.newerOrphans(current)
+    }
+
+    private static func newerOrphans(_ folder: OrphanFolder) -> AdministrationError {
+        .refused(
+            reason: "this site has written more transactions since the export. The export \(folder.name) has them all. "
+                + "Stop the clients that ignore read_only, and run the command again")
     }
 }

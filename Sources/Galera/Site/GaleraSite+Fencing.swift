@@ -1,4 +1,5 @@
 import ClusterCore
+import Jobs
 import Logging
 import MariaDBClient
 import Platform
@@ -6,13 +7,20 @@ import Probes
 import Reconciler
 import Replication
 
-/// Keeps `read_only` on each node as the bridge wants it.
+/// Keeps `read_only` on each node in line with the site's policy and lease.
 extension GaleraSite {
     /// The nodes that have answered before, without servers that have another site's GTID domain.
     var ownNodes: [SiteEndpoint] { endpoints.filter { $0.observation.map { $0.domain == expected?.domain } == true } }
     var ownReachableNodes: [SiteEndpoint] { ownNodes.filter(\.isReachable) }
 
-    /// Nil leaves the node as it is.
+    /// Whether applications can write at this site.
+    var isWritable: Bool {
+        // An agent that has just started leaves the nodes as they are.
+        (isSource && policy.takesWrites || cluster.isLeader && policy == .untouched)
+            && endpoints.contains(where: \.isWritable)
+    }
+
+    /// The required value of `read_only` on a node; nil to leave it unchanged.
     private func wantsReadOnly(_ endpoint: SiteEndpoint) -> Bool? {
         guard let seen = endpoint.observation else { return nil }
         // Another server may have taken over the address of a discovered node.
@@ -22,15 +30,15 @@ extension GaleraSite {
         case .untouched, .asFound: return nil
         case .closed: return true
         case .open:
-            switch delegate?.leaseStatus {
+            switch lease.status {
             case .heldBy: return true
-            case .missing, nil: return nil
+            case .missing: return nil
             case .held, .notRequired: return isInCapturedCluster(endpoint) ? false : nil
             }
         }
     }
 
-    /// What a node of another cluster, or of a split-off part of this one, commits would not be shipped.
+    /// Whether the node's commits would be shipped. Those of another cluster, or of a partitioned component, would not.
     private func isInCapturedCluster(_ endpoint: SiteEndpoint) -> Bool {
         guard let seen = endpoint.observation, seen.isPrimaryComponent, seen.stateID == expected?.stateID else {
             return false
@@ -38,78 +46,66 @@ extension GaleraSite {
         return chosen?.observation?.members?.contains { $0.id == seen.nodeID } ?? true
     }
 
-    /// Sets `read_only`, and removes a channel that is not the holder's: a node that comes back needs both.
+    /// Corrects a node's `read_only`, and removes a leftover replica channel. A node that returns may need both.
     func repair(_ endpoint: SiteEndpoint, _ seen: GaleraObservation) {
         let wanted = wantsReadOnly(endpoint)
-        let isStrayChannel = seen.channel != nil && delegate?.mayHaveChannel(endpoint.id) == false
+        let isStrayChannel = seen.channel != nil && delegate?.channelHolder != endpoint.id
         let isWrong = wanted.map { $0 != seen.isReadOnly || $0 && seen.runsEvents } ?? false
-        guard endpoint.repairing == nil, isWrong || isStrayChannel else { return }
-        endpoint.repairing = Task { [weak self, logger] in
-            do {
-                if isStrayChannel { try await ChannelControl.remove(at: endpoint) }
-                if let wanted, let self, wantsReadOnly(endpoint) == wanted {
-                    if wanted { try await Self.fence(endpoint) } else { try await makeWritable(endpoint) }
-                }
-            } catch {
-                logger.warning(
-                    "cannot set read_only or replication at \(endpoint.name); check the grants of the agent's account",
-                    metadata: ["error": "\(error)"])
-                endpoint.control.abandon()
-            }
-            endpoint.repairing = nil
+        guard isWrong || isStrayChannel else { return }
+        endpoint.repairing.startIfDue { [self] in
+            if isStrayChannel { try await endpoint.removeChannel() }
+            guard let wanted, wantsReadOnly(endpoint) == wanted else { return }
+            if wanted { try await endpoint.fence() } else { try await makeWritable(endpoint) }
+        } onFailure: { [logger] in
+            logger.warning(
+                "cannot set read_only or replication at \(endpoint.name); check the grants of the agent's account",
+                metadata: ["error": "\($0)"])
+            endpoint.control.abandon()
         }
-    }
-
-    /// Also stops events: their accounts may ignore `read_only`.
-    static func fence(_ endpoint: SiteEndpoint) async throws(SQLError) {
-        try await endpoint.control.run(deadline: .seconds(8)) { session throws(SQLError) in
-            try EventScheduler.switchEvents(on: false, session)
-            try session.query("SET SESSION lock_wait_timeout=6")
-            try session.query("SET GLOBAL read_only = ON")
-        }
-        endpoint.wasSet(readOnly: true, runsEvents: false)
     }
 
     private func makeWritable(_ endpoint: SiteEndpoint) async throws {
         let runsEvents = events?.run == true
         var isLeased = false
-        if case .held(let expiry) = delegate?.leaseStatus {
+        if case .held(let expiry) = lease.status {
             try await endpoint.watchdog.enforce(expiry, tolerance: SiteLease.durationMin / 2)
             isLeased = true
-        } else if delegate?.leaseStatus != .notRequired {
+        } else if lease.status != .notRequired {
             throw ControlError.wrongState("the lease has expired")
         }
-        // The site may have been fenced while the node was armed.
+        // The site may have been fenced while the node's watchdog was being armed.
         guard policy == .open else { return }
-        try await endpoint.control.run(deadline: .seconds(8)) { [isLeased] session throws(SQLError) in
+        try await endpoint.control.run(deadline: SiteEndpoint.controlDeadline) { [isLeased] session throws(SQLError) in
             if isLeased { return try NodeWatchdog.makeWritable(runsEvents: runsEvents, session) }
             if runsEvents { try EventScheduler.switchEvents(on: true, session) }
             try session.query("SET GLOBAL read_only = OFF")
         }
-        endpoint.wasSet(readOnly: false, runsEvents: runsEvents ? true : nil)
+        endpoint.observation?.isReadOnly = false
+        if runsEvents { endpoint.observation?.runsEvents = true }
     }
 
-    /// Fences every node at once.
-    ///
-    /// - Returns: a sentence for each node that may be in the primary component, and could not be fenced.
-    func fence() async -> [String] {
+    /// Fences every node at once. Throws if a node that may be in the primary component could not be fenced.
+    func fence() async throws {
         let nodes = endpoints.filter { $0.isReachable && wantsReadOnly($0) != nil }
-        let failed = await failures(at: nodes) { try await Self.fence($0) }
+        let failed = await failures(at: nodes) { try await $0.fence() }
         let silent = endpoints.filter { !$0.isReachable }.map { (endpoint: $0, reason: $0.tracker.assessment.reason) }
-        return (failed + silent).filter { !isOutside($0.endpoint) }.map { "\($0.endpoint.name): \($0.reason)" }
+        try requireNone((failed + silent).filter { !isOutside($0.endpoint) })
     }
 
-    /// Makes every node writable that answers. The others follow when they do.
-    ///
-    /// - Returns: a sentence for each node at which it failed.
-    func makeWritable() async -> [String] {
+    /// Makes every reachable node writable. The others are repaired when they return.
+    func makeWritable() async throws {
         let nodes = endpoints.filter { $0.isReachable && wantsReadOnly($0) == false }
-        return await failures(at: nodes) { try await self.makeWritable($0) }.map { "\($0.endpoint.name): \($0.reason)" }
+        try requireNone(await failures(at: nodes) { try await self.makeWritable($0) })
     }
 
-    /// Does something at several nodes at once.
+    func requireNone(_ failures: [(endpoint: SiteEndpoint, reason: String)]) throws {
+        if failures.isEmpty { return }
+        throw ControlError.wrongState(failures.map { "\($0.endpoint.name): \($0.reason)" }.joined(separator: "; "))
+    }
+
+    /// Runs `body` on several nodes concurrently.
     ///
-    /// - Returns: where it failed, and why; a session that hangs there is dropped.
+    /// - Returns: The nodes at which it failed, and why. Their control sessions are dropped, since they may hang.
     func failures(
         at endpoints: [SiteEndpoint], _ body: @escaping @Sendable (SiteEndpoint) async throws -> Void
     ) async -> [(endpoint: SiteEndpoint, reason: String)] {
@@ -128,6 +124,32 @@ extension GaleraSite {
             var failures: [(endpoint: SiteEndpoint, reason: String)] = []
             for await case let failure? in group { failures.append(failure) }
             return failures
+        }
+    }
+}
+
+/// Keeps a node whose binary log has turned itself off fenced and unused, until an administrator releases it. (I18, I19)
+///
+/// Such a node confirms writes that reach neither the bridge nor its own cluster. A restart does not repair it: it keeps
+/// those rows, and its binary log lacks what the other nodes wrote meanwhile. The capture cannot see that gap, because
+/// Galera also skips a GTID for every DDL statement that fails.
+extension GaleraSite {
+    var quarantinedNodes: [SiteEndpoint] { endpoints.filter(isQuarantined) }
+
+    func isQuarantined(_ endpoint: SiteEndpoint) -> Bool { memory.quarantined?.contains(endpoint.name) == true }
+
+    func quarantineIfNeeded(_ endpoint: SiteEndpoint, _ seen: GaleraObservation) {
+        guard seen.binlog == .failed, seen.domain == expected?.domain, !isQuarantined(endpoint) else { return }
+        memory.quarantined = (memory.quarantined ?? []).union([endpoint.name])
+        let text = "the binary log of \(endpoint.name) has turned itself off; fencing that node"
+        logger.error("\(text)")
+        history.record("galera", text)
+    }
+
+    /// Ends the quarantine of the nodes whose binary log is on again.
+    func releaseQuarantine() {
+        for endpoint in quarantinedNodes where endpoint.isReachable && endpoint.observation?.binlog == .open {
+            memory.quarantined?.remove(endpoint.name)
         }
     }
 }

@@ -2,53 +2,54 @@ import ClusterCore
 import Logging
 import Platform
 import Probes
+import Replication
 import WANLink
 
 /// What an agent has learned about its site, and keeps across restarts.
-package struct SiteMemory: Codable, Sendable, Equatable {
+struct PersistedSiteState: Codable, Sendable, Equatable {
     /// `host:port` of the nodes that were discovered.
     var discovered: Set<String> = []
     /// `host:port` of the nodes that last started without `read_only`.
     var startedWritable: Set<String> = []
-    /// How far the GTID domains of other sources were when the agent first saw the site, or when it was last loaded.
+    /// The position in the GTID domains of third-party sources when the agent first saw the site, or last reloaded it.
     var foreignBaseline: GTIDState?
-    /// True from a lasting stop of the applier until the site replicates again. What it writes meanwhile is a correction.
+    /// True from a persistent applier error until the site replicates again. Local writes in that time count as manual
+    /// fixes.
     var isApplierStopped: Bool?
     /// `host:port` of the nodes whose binary log turned itself off.
     var quarantined: Set<String>?
-
-    package init() {}
 }
 
 /// Which nodes belong to the site. Galera's membership decides; the configured endpoints are where discovery starts.
 extension GaleraSite {
     /// A discovered node that has left the cluster is still polled for this long, since it may only be restarting.
     private static let absenceMax = Duration.seconds(600)
+    private static let candidateAbsenceMax = Duration.seconds(5)
 
     /// The newest membership that a node of this site's primary component reports.
-    private var listing: (informant: SiteEndpoint, members: [GaleraMember])? {
-        let informants = endpoints.filter { $0.isReachable && $0.observation?.isPrimaryComponent == true }
-        let own = informants.filter { $0.tracker.assessment.verdict != .mismatched }
-        return (own.isEmpty ? informants : own).filter { $0.observation?.members != nil }
+    private var listing: (reporter: SiteEndpoint, members: [GaleraMember])? {
+        let reporters = endpoints.filter { $0.isReachable && $0.observation?.isPrimaryComponent == true }
+        let own = reporters.filter { $0.verdict != .mismatched }
+        return (own.isEmpty ? reporters : own).filter { $0.observation?.members != nil }
             .max { $0.observation?.confID ?? 0 < $1.observation?.confID ?? 0 }
             .map { ($0, $0.observation?.members ?? []) }
     }
 
     /// A sentence for each member of the cluster that the agent cannot fence.
-    package var unreachableMembers: [String] {
-        guard let (informant, members) = listing else { return [] }
+    var unreachableMembers: [String] {
+        guard let (reporter, members) = listing else { return [] }
         let reached = Set(endpoints.filter(\.isReachable).compactMap { $0.observation?.nodeID })
         return members.filter { !$0.isArbitrator && !reached.contains($0.id) }.map { member in
-            let address = member.sqlAddress(listedBy: informant.address)
+            let address = member.sqlAddress(listedBy: reporter.address)
             let endpoint = polled.first { $0.observation?.nodeID == member.id || $0.address == address }
             return member.unreachableText(failure: endpoint?.tracker.assessment.reason)
         }
     }
 
     /// Whether a node is known not to be in the primary component.
-    package func isOutside(_ endpoint: SiteEndpoint) -> Bool {
-        guard let (informant, members) = listing else { return endpoint.observation?.isPrimaryComponent == false }
-        return informant !== endpoint && isOutside(endpoint, members)
+    func isOutside(_ endpoint: SiteEndpoint) -> Bool {
+        guard let (reporter, members) = listing else { return endpoint.observation?.isPrimaryComponent == false }
+        return reporter !== endpoint && isOutside(endpoint, members)
     }
 
     /// A node gets a new id when it restarts, so an endpoint is outside only if no unaccounted member could be that node.
@@ -60,19 +61,21 @@ extension GaleraSite {
 
     /// Starts to poll new members, and stops polling discovered nodes that are gone. Called after each probe.
     func updateMembers() {
-        guard let (informant, members) = listing, endpoints.allSatisfy({ $0.probedAt > .zero }) else { return }
+        guard let (reporter, members) = listing, endpoints.allSatisfy({ $0.probedAt != nil }) else { return }
         for member in members where !polled.contains(where: { $0.mayBe(member) }) {
-            guard let address = member.sqlAddress(listedBy: informant.address),
+            guard let address = member.sqlAddress(listedBy: reporter.address),
                 !polled.contains(where: { $0.address == address })
             else { continue }
             add(address, as: .candidate)
         }
-        let addresses = members.compactMap { $0.sqlAddress(listedBy: informant.address) }
+        let addresses = members.compactMap { $0.sqlAddress(listedBy: reporter.address) }
         for endpoint in polled where endpoint.origin != .configured {
             let isMember = members.contains { $0.id == endpoint.observation?.nodeID }
-            if isMember || addresses.contains(endpoint.address) { endpoint.listedAt = SystemClock().now }
-            let absence = SystemClock().now.duration(since: endpoint.listedAt)
-            if isDuplicate(endpoint) || absence > (endpoint.origin == .candidate ? .seconds(5) : Self.absenceMax) {
+            if isMember || addresses.contains(endpoint.address) { endpoint.listedAt = clock.now }
+            let absence = clock.now.duration(since: endpoint.listedAt)
+            if isDuplicate(endpoint)
+                || absence > (endpoint.origin == .candidate ? Self.candidateAbsenceMax : Self.absenceMax)
+            {
                 remove(endpoint)
             } else if endpoint.origin == .candidate, isMember {
                 adopt(endpoint)
@@ -90,11 +93,11 @@ extension GaleraSite {
         endpoint.origin = .discovered
         memory.discovered.insert(endpoint.name)
         logger.notice("the Galera node \(endpoint.name) has joined the cluster; the agent manages it from now on")
-        delegate?.siteRecorded("\(endpoint.name) has joined the cluster")
+        history.record("galera", "\(endpoint.name) has joined the cluster")
     }
 
     private func remove(_ endpoint: SiteEndpoint) {
-        if endpoint.origin == .discovered { delegate?.siteRecorded("\(endpoint.name) is no longer polled") }
+        if endpoint.origin == .discovered { history.record("galera", "\(endpoint.name) is no longer polled") }
         endpoint.origin = .removed
         endpoint.close()
         memory.discovered.remove(endpoint.name)

@@ -1,72 +1,104 @@
 import ClusterCore
 import Config
+import Foundation
+import Jobs
 import Logging
 import MariaDBClient
+import NIOPosix
 import Platform
 import Probes
+import Reconciler
 import Replication
 import WANLink
 
-/// What a site tells the driver.
+/// Connects the polling of the Galera nodes to the capture and the replica channel.
 @NodeLoop
 protocol GaleraSiteDelegate: AnyObject {
-    func siteChose(_ choice: EndpointChoice)
-    func siteSaw(_ endpoint: SiteEndpoint, _ seen: GaleraObservation)
-    func siteJudged(_ endpoint: SiteEndpoint, _ before: EndpointVerdict)
-    /// For the event history.
-    func siteRecorded(_ text: String)
-    func siteMemoryChanged(_ memory: SiteMemory)
-    var leaseStatus: SiteLease.Status { get }
-    /// Whether a channel may be there: only the holder's.
-    func mayHaveChannel(_ id: EndpointID) -> Bool
-    /// What the bridge reads from the binary logs of the node that it uses; nil for nothing.
+    func didProbe(_ endpoint: SiteEndpoint, _ seen: GaleraObservation)
+    /// The only node that may have the bridge's replica channel.
+    var channelHolder: EndpointID? { get }
+    /// The transactions that the chosen node must have in its binary logs; nil if the bridge reads none.
     var neededBinlogs: BinlogNeed? { get }
 }
 
-/// The Galera cluster beside this agent: polls each node, and chooses the best one.
+/// A component that works on this agent's ``GaleraSite``.
 @NodeLoop
-package final class GaleraSite {
-    /// Indexed by ``EndpointID``, so removed ones stay.
-    private(set) var allEndpoints: [SiteEndpoint] = []
-    private let login: SQLLogin
-    private let interval: Duration
-    /// While no node can be used: the first that can be is wanted at once, and there is nothing to be left too soon.
-    private static let searchInterval = Duration.milliseconds(100)
-    let logger: Logger
-    /// Set it before ``start()``.
-    package var memory = SiteMemory() { didSet { if memory != oldValue { delegate?.siteMemoryChanged(memory) } } }
-    /// The cluster that this site is known to be.
-    var expected: GaleraIdentity?
-    var policy = SitePolicy.untouched
-    /// What the primary site last said of its events; nil when it never did.
-    package var events: SiteEvents?
-    package private(set) var choice = EndpointChoice(id: nil, reason: "no endpoint has been looked at yet")
+protocol SiteComponent: NodeComponent {
+    var site: GaleraSite { get }
+}
+
+extension SiteComponent {
+    var environment: NodeEnvironment { site.environment }
+    var consensus: Consensus { site.consensus }
+}
+
+/// The Galera cluster that this agent serves. Polls each node, and reports the best one to the ``Bridge``.
+@NodeLoop
+final class GaleraSite: NodeComponent {
+    let consensus: Consensus
+    let reconciler: RoleReconciler<Bridge>
+    let login: SQLLogin
     weak var delegate: (any GaleraSiteDelegate)?
+    private(set) lazy var lease = LeaseKeeper(self)
+    /// Every node ever polled, indexed by ``EndpointID``. Removed nodes keep their slots.
+    private(set) var allEndpoints: [SiteEndpoint] = []
+    private(set) var choice = EndpointChoice(id: nil, reason: "no endpoint has been probed yet")
+    /// The cluster UUID and GTID domain that each node must report.
+    var expected: GaleraIdentity?
+    var memory = PersistedSiteState() { didSet { if memory != oldValue { save(memory, as: Self.memoryKey) } } }
+    /// The primary site's scheduled events; nil if never reported. They are stored, since this site may be promoted.
+    var events: SiteEvents? { didSet { if let events, events != oldValue { save(events, as: Self.eventsKey) } } }
+    /// The wrong settings that the last check of the nodes found.
+    private(set) var settingFindings: [Check] = []
+    private lazy var settingsCheck = jobs.makeJob("checking the Galera nodes' settings")
     private var isPolling = false
-    private var newestConfID: UInt64 = 0
 
     nonisolated static let channelName = "wolfscale"
+    private static let eventsKey = "site_events"
+    private static let memoryKey = "site_memory"
+    /// The probe interval while no node is usable, so that the first to recover is found quickly.
+    private static let searchInterval = Duration.milliseconds(100)
+    private static let probePauseMin = Duration.milliseconds(20)
 
-    init(_ configuration: Configuration, login: SQLLogin, logger: Logger) {
-        interval = .milliseconds(configuration.galera.probeIntervalMs)
-        self.login = login
-        self.logger = logger
+    init(_ leadership: Leadership) throws {
+        consensus = leadership.consensus
+        reconciler = RoleReconciler(Bridge(), leadership: leadership, logger: leadership.logger)
+        login = try SQLLogin(agentOf: leadership.configuration)
         for endpoint in configuration.galera.endpoints {
             add(PeerAddress(host: endpoint.host, port: endpoint.port), weight: endpoint.weight, as: .configured)
         }
+        do { events = try history.store.load(SiteEvents.self, Self.eventsKey) } catch {
+            logger.warning("cannot read which events are switched off", metadata: ["error": "\(error)"])
+        }
+        do { memory = try history.store.load(PersistedSiteState.self, Self.memoryKey) ?? PersistedSiteState() } catch {
+            logger.warning(
+                "cannot read the list of discovered Galera nodes; discovery starts again from [[galera.endpoint]]",
+                metadata: ["error": "\(error)"])
+        }
     }
+
+    var environment: NodeEnvironment { consensus.environment }
+    var probeInterval: Duration { .milliseconds(configuration.galera.probeIntervalMs) }
+    var state: BridgeState { reconciler.machine.state }
+    var policy: SitePolicy { reconciler.machine.site }
+    /// Whether this is the primary site, whose writes are captured.
+    var isSource: Bool { state.serving == .primary || state.serving == .draining }
 
     /// The nodes that the agent manages.
-    package var endpoints: [SiteEndpoint] {
-        allEndpoints.filter { $0.origin == .configured || $0.origin == .discovered }
-    }
-    /// The same, with members that have not answered yet.
+    var endpoints: [SiteEndpoint] { allEndpoints.filter { $0.origin == .configured || $0.origin == .discovered } }
+    /// The managed nodes, and the newly listed members that have not answered yet.
     var polled: [SiteEndpoint] { allEndpoints.filter { $0.origin != .removed } }
 
-    package subscript(id: EndpointID) -> SiteEndpoint { allEndpoints[id.index] }
-    package var chosen: SiteEndpoint? { choice.id.map { self[$0] } }
+    subscript(id: EndpointID) -> SiteEndpoint { allEndpoints[id.index] }
+    var chosen: SiteEndpoint? { choice.id.map { self[$0] } }
+
+    /// Replaces the endpoint ids in a message, such as `#0`, by the nodes' addresses.
+    func named(_ text: String) -> String {
+        allEndpoints.reversed().reduce(text) { $0.replacingOccurrences(of: "\($1.id)", with: $1.name) }
+    }
 
     func start() {
+        expected = galeraIdentity
         for address in memory.discovered.sorted().compactMap({ PeerAddress($0) })
         where !polled.contains(where: { $0.address == address }) {
             add(address, as: .discovered)
@@ -80,46 +112,46 @@ package final class GaleraSite {
         for endpoint in polled { endpoint.close() }
     }
 
-    /// - Parameter weight: A discovered node has the lowest, so that configured ones are preferred.
-    func add(_ address: PeerAddress, weight: Int = 0, as origin: SiteEndpoint.Origin) {
-        let endpoint = SiteEndpoint(
-            EndpointID(allEndpoints.count), address, weight: weight, origin: origin, login: login,
-            probeDeadline: max(.milliseconds(400), interval * 3 / 2))
+    /// - Parameter weight: The default is the lowest, so that configured nodes are preferred to discovered ones.
+    func add(_ address: PeerAddress, weight: Int = 0, as origin: SiteEndpoint.DiscoveryState) {
+        let endpoint = SiteEndpoint(address, weight: weight, origin: origin, in: self)
         allEndpoints.append(endpoint)
         if isPolling { poll(endpoint) }
+    }
+
+    private func save(_ value: some Encodable & Sendable, as key: String) {
+        history.later { try $0.save(value, as: key) }
     }
 
     // MARK: Polling
 
     private func poll(_ endpoint: SiteEndpoint) {
-        endpoint.polling = Task { [weak self] in
+        endpoint.polling.start { [self] in
             while !Task.isCancelled {
-                let begun = ContinuousClock.now
-                guard let self else { return }
-                await self.probe(endpoint)
-                let interval = self.choice.id == nil ? min(self.interval, Self.searchInterval) : self.interval
-                let rest = max(.milliseconds(20), interval - (ContinuousClock.now - begun))
-                do { try await Task.sleep(for: rest) } catch { return }
+                let begun = clock.now
+                await probe(endpoint)
+                let interval = choice.id == nil ? min(probeInterval, Self.searchInterval) : probeInterval
+                try await clock.sleep(for: max(Self.probePauseMin, interval - (clock.now - begun)))
             }
         }
     }
 
     private func probe(_ endpoint: SiteEndpoint) async {
-        let begun = SystemClock().now
+        let begun = clock.now
         let sample: ProbeSample
         do {
             let (seen, startedReadOnly) = try await endpoint.probe.run {
                 [lastID = endpoint.observation?.nodeID] session throws(SQLError) in
                 let seen = try GaleraProbe.observe(session, channel: Self.channelName)
-                // Once for each start of the node, before the agent changes the setting.
+                // The initial `read_only` is read once per start of the node, before the agent changes it.
                 return (seen, seen.nodeID == lastID ? nil : try GaleraProbe.startedReadOnly(session))
             }
             if startedReadOnly == true { memory.startedWritable.remove(endpoint.name) }
             if startedReadOnly == false { memory.startedWritable.insert(endpoint.name) }
-            endpoint.saw(seen, roundTripMS: SystemClock().now.duration(since: begun) / .milliseconds(1))
-            newestConfID = highestConfID()
+            endpoint.observation = seen
+            endpoint.roundTripMS = (clock.now - begun) / .milliseconds(1)
             quarantineIfNeeded(endpoint, seen)
-            var assessment = EndpointAssessment(seen, expected: expected, newestConfID: newestConfID)
+            var assessment = EndpointAssessment(seen, expected: expected, newestConfID: highestConfID())
             if assessment.verdict.isUsable, isQuarantined(endpoint) {
                 assessment = EndpointAssessment(.rejecting, "its binary log was off, so it may differ from the others")
             }
@@ -129,16 +161,16 @@ package final class GaleraSite {
             endpoint.probe.abandon()
         }
         if Task.isCancelled { return }
-        let before = endpoint.tracker.assessment.verdict
-        if endpoint.judge(sample, begun: begun) { delegate?.siteJudged(endpoint, before) }
+        let before = endpoint.verdict
+        endpoint.probedAt = begun
+        if endpoint.tracker.handle(sample, now: clock.now) { verdictChanged(endpoint, from: before) }
         updateMembers()
         choose()
         guard case .seen = sample, let seen = endpoint.observation, endpoints.contains(where: { $0 === endpoint })
-        else {
-            return
-        }
+        else { return }
         repair(endpoint, seen)
-        delegate?.siteSaw(endpoint, seen)
+        if expected == nil { expected = galeraIdentity }
+        delegate?.didProbe(endpoint, seen)
     }
 
     private static func sample(_ error: SQLError) -> ProbeSample {
@@ -151,7 +183,7 @@ package final class GaleraSite {
         }
     }
 
-    /// Of this cluster's nodes that answer and are in the primary component.
+    /// The newest `wsrep_cluster_conf_id` among the reachable nodes of this site's primary component.
     private func highestConfID() -> UInt64 {
         endpoints.compactMap { endpoint -> UInt64? in
             guard endpoint.isReachable, let seen = endpoint.observation, seen.isPrimaryComponent, seen.confID != .max,
@@ -161,24 +193,45 @@ package final class GaleraSite {
         }.max() ?? 0
     }
 
-    /// The one rule by which a node is found, for whatever it is needed.
-    func best(for need: BinlogNeed?) -> SiteEndpoint? {
-        let candidates = endpoints.map { $0.candidate(for: need) }
-        return EndpointChoice.choose(candidates, current: choice.id, now: SystemClock().now).id.map { self[$0] }
+    private func verdictChanged(_ endpoint: SiteEndpoint, from before: EndpointVerdict) {
+        let now = endpoint.tracker.assessment
+        let text = "\(endpoint.name): \(before.rawValue) → \(now.verdict.rawValue)"
+        logger.info("\(text)", metadata: ["reason": "\(now.reason)"])
+        history.record("galera", now.reason.isEmpty ? text : "\(text): \(now.reason)")
+        // A node that returns may have been restarted with different settings.
+        if now.verdict == .healthy, before == .unreachable || before == .joining { checkSettings() }
     }
 
-    /// Called after each look, and when other binary logs are needed.
+    /// Checks the nodes' settings in the background. Each finding is logged once, and stays in `/status` until it is fixed.
+    func checkSettings() {
+        let checks = GaleraChecks(configuration, ofRunningAgentAt: endpoints.map(\.address))
+        settingsCheck.startIfDue { [self] in
+            let findings = try await threads.runIfActive { checks.run().filter { $0.result != .ok } }
+            for finding in findings where !settingFindings.contains(finding) {
+                logger.log(level: finding.result == .failed ? .error : .warning, "\(finding.message)")
+                history.record("galera.setting", finding.message)
+            }
+            settingFindings = findings
+        }
+    }
+
+    // MARK: Choosing a node
+
+    func best(for need: BinlogNeed?) -> EndpointChoice {
+        EndpointChoice.choose(endpoints.map { $0.candidate(for: need) }, current: choice.id, now: clock.now)
+    }
+
+    /// Updates the chosen node. Call this after each probe, and when the capture needs other binary logs.
     func choose() {
-        let candidates = endpoints.map { $0.candidate(for: delegate?.neededBinlogs) }
-        let new = EndpointChoice.choose(candidates, current: choice.id, now: SystemClock().now)
+        let new = best(for: delegate?.neededBinlogs)
         guard new.id != choice.id else {
-            // What is wrong may have changed.
+            // The reason why no node is usable may have changed.
             if new.id == nil { choice = new }
             return
         }
         choice = new
-        logger.notice(
-            "the best Galera node is \(new.id.map { self[$0].name } ?? "none")", metadata: ["reason": "\(new.reason)"])
-        delegate?.siteChose(new)
+        logger.notice("the best Galera node is \(chosen?.name ?? "none")", metadata: ["reason": "\(new.reason)"])
+        history.record("endpoint", "\(chosen?.name ?? "none"): \(named(new.reason))")
+        reconciler.handle(.endpoint(new.id, reason: named(new.reason)))
     }
 }

@@ -1,31 +1,30 @@
 import ClusterCore
+import Config
+import Jobs
 import Logging
 import Platform
+import Reconciler
 import Replication
 
 /// Carries out what ``SiteLease`` decides: keeps the site's record in the membership, and renews the lease on each node.
 @NodeLoop
-package final class LeaseKeeper {
+final class LeaseKeeper: SiteComponent {
     private var lease: SiteLease
-    private let site: GaleraSite
-    private let consensus: Consensus
-    private var cluster: ClusterView { consensus.cluster }
-    private var clock: any NodeClock { consensus.clock }
-    private let logger: Logger
+    unowned let site: GaleraSite
+    private lazy var mayReclaimLeadership = !configuration.cluster.disableAutoElection
 
-    /// How long a clean stop waits for the other members to record it.
+    /// How long a clean shutdown waits for the announcement of its restart to be committed.
     private static let announcementWait = Duration.seconds(3)
+    private static let updateInterval = Duration.milliseconds(100)
 
-    init(site: GaleraSite, consensus: Consensus, electionTimeout: Duration, logger: Logger) {
-        lease = SiteLease(electionTimeout: electionTimeout)
+    init(_ site: GaleraSite) {
+        lease = SiteLease(electionTimeout: .milliseconds(site.configuration.cluster.electionTimeoutMinMs))
         self.site = site
-        self.consensus = consensus
-        self.logger = logger
     }
 
-    package var duration: Duration { lease.duration }
+    var duration: Duration { lease.duration }
 
-    package var status: SiteLease.Status {
+    var status: SiteLease.Status {
         let now = clock.now
         lease.observe(cluster, now: now)
         return lease.status(cluster, now: now)
@@ -39,29 +38,46 @@ package final class LeaseKeeper {
     /// Whether this agent leaves the leadership to another site, whose agent is restarting.
     var awaitsRestart: Bool { lease.awaitsRestart(cluster, now: clock.now) }
 
-    /// Why a member cannot be removed or replaced now: its record would go with it, and nobody would wait for its lease.
-    package func obstacle(toRemoving id: String) -> String? {
-        guard case .heldBy(let number, let until) = status, cluster.membership[number]?.id == id else {
-            return nil
-        }
-        let seconds = Int(until.duration(since: clock.now) / .seconds(1)) + 1
-        return "the site of \(id) may be writable for another \(seconds) s; try again when its lease has expired"
+    /// The other site whose lease must expire before this one becomes writable, and the seconds until then.
+    var awaited: (site: String, seconds: Int)? {
+        guard case .heldBy(let number, let until) = status else { return nil }
+        return (cluster.membership[number]?.id ?? "the other site", Int((until - clock.now) / .seconds(1)) + 1)
     }
 
-    /// The nodes may still have an expiry from the last run of this agent.
     func start() {
+        jobs.makeJob("site lease").start { [self] in
+            while true {
+                try await clock.sleep(for: Self.updateInterval)
+                update()
+                site.reconciler.reconcile()
+                reclaimLeadership()
+            }
+        }
+        // The nodes may still enforce an expiry from the last run of this agent.
         guard let record else { return }
         let longest = max(SiteLease.restartGrace, .milliseconds(record.durationMS))
         for endpoint in site.endpoints { endpoint.watchdog.expiry = clock.now + longest }
     }
 
-    /// Call this several times a second.
-    func update() {
+    /// The primary site's agent asks for votes as soon as it has started. That fails if another leader was elected
+    /// meanwhile, because its log is longer.
+    private func reclaimLeadership() {
+        // Of two voters, neither is elected without the other's vote.
+        let ledLast =
+            cluster.membership.voters.count == 2 && cluster.votedFor == cluster.node && cluster.lastTerm == cluster.term
+        guard mayReclaimLeadership, site.state == .waiting, cluster.mayLead, isRecorded || ledLast else {
+            return
+        }
+        mayReclaimLeadership = false
+        if cluster.leader == nil { consensus.campaign() }
+    }
+
+    private func update() {
         let (status, now) = (status, clock.now)
         guard site.policy != .closed else { return }
         switch status {
         case .held(let expiry):
-            // Also a node whose probes time out: if it is merely slow, it should stay writable.
+            // A node whose probes time out is renewed too: if it is merely slow, it should stay writable.
             for endpoint in site.ownNodes {
                 endpoint.watchdog.renew(until: expiry, every: duration / NodeWatchdog.renewalsPerLease)
             }
@@ -74,24 +90,21 @@ package final class LeaseKeeper {
         if let changed = lease.claim(cluster, now: now, mayShorten: mayShorten) { propose(changed) }
     }
 
-    /// Returns when this site may be writable.
+    /// Waits until this site holds the lease, or needs none.
     func acquire() async throws {
-        if case .heldBy(let number, _) = status {
-            logger.notice(
-                "waiting for the lease of \(cluster.membership[number]?.id ?? "the other site") to expire")
-        }
+        if let awaited { logger.notice("waiting for the lease of \(awaited.site) to expire") }
         while true {
             update()
             switch status {
             case .held, .notRequired: return
-            case .heldBy, .missing: try await Task.sleep(for: .milliseconds(10))
+            case .heldBy, .missing: try await clock.sleep(for: NodeWatchdog.pollInterval)
             }
         }
     }
 
     /// The membership without this site's record, for a site that is fenced. Nil if there is no record, or if a node that
     /// does not answer may still be writable: then the next site waits.
-    package func released() -> Membership? {
+    func released() -> Membership? {
         let now = clock.now
         let isFenced = site.endpoints.allSatisfy {
             $0.isReachable || $0.watchdog.expiry == .zero || $0.watchdog.expiry + SiteLease.fencingTime <= now
@@ -100,16 +113,16 @@ package final class LeaseKeeper {
     }
 
     /// Keeps the nodes writable, and the other sites waiting, while this agent restarts.
-    package func extendForRestart() async {
+    func extendForRestart() async {
         guard site.policy != .closed, case .held = status else { return }
-        let limit = ContinuousClock.now + Self.announcementWait
+        let limit = clock.now + Self.announcementWait
         while record?.restartTerm != cluster.term || cluster.membershipLSN > cluster.committed {
             if record?.restartTerm != cluster.term,
                 let changed = lease.announceRestart(cluster, now: clock.now)
             {
                 propose(changed)
             }
-            guard ContinuousClock.now < limit, (try? await Task.sleep(for: .milliseconds(10))) != nil else { break }
+            guard clock.now < limit, (try? await clock.sleep(for: NodeWatchdog.pollInterval)) != nil else { break }
         }
         guard case .held(let expiry) = status, expiry > clock.now + duration else {
             return logger.warning(

@@ -1,115 +1,159 @@
 import ClusterCore
+import Jobs
 import MariaDBClient
 import Platform
 import Probes
+import Reconciler
+import Replication
 import WANLink
 
-/// One Galera node: the sessions that probe and change it, and what is known of it.
+/// One Galera node: the sessions that probe and control it, and its last known state.
 @NodeLoop
 package final class SiteEndpoint {
-    enum Origin {
-        /// From `[[galera.endpoint]]`.
+    /// How the agent learned of a Galera node.
+    enum DiscoveryState {
+        /// The node is listed in `[[galera.endpoint]]`.
         case configured
         /// The cluster lists a member at this address, which has not answered yet.
         case candidate
         case discovered
-        /// It left the cluster long ago, or another endpoint leads to the same node.
+        /// The node left the cluster long ago, or another endpoint leads to the same node.
         case removed
     }
 
-    var origin: Origin
-    /// When the cluster last listed it as a member.
-    var listedAt = SystemClock().now
+    var origin: DiscoveryState
+    /// When the cluster last listed this node as a member.
+    var listedAt: ClusterCore.Instant
     nonisolated let id: EndpointID
-    package nonisolated let host: String
-    package nonisolated let port: Int
+    nonisolated let address: PeerAddress
     nonisolated let weight: Int
-    /// Short statements with a short deadline: a node that hangs is known to hang.
+    nonisolated let login: SQLConfiguration
+    /// The session for probes. Its deadline is short, so that a hung node is noticed quickly.
     nonisolated let probe: SQLRunner
-    package nonisolated let control: SQLRunner
+    nonisolated let control: SQLRunner
     let watchdog: NodeWatchdog
+    let polling: Job
+    /// Corrects the node's `read_only`, and removes a leftover replica channel.
+    let repairing: Job
 
-    package private(set) var tracker: EndpointTracker
-    /// The last time that it answered; kept when it answers no more.
-    private(set) var observation: GaleraObservation?
-    /// When the last finished probe began; zero before the first.
-    private(set) var probedAt = ClusterCore.Instant.zero
-    var polling: Task<Void, Never>?
-    private(set) var roundTripMS: Double?
-    /// A change of `read_only`, or the removal of a channel that does not belong there, is under way.
-    var repairing: Task<Void, Never>?
+    var tracker: EndpointTracker
+    /// The result of the last successful probe. It is kept while the node is unreachable.
+    var observation: GaleraObservation?
+    /// When the last finished probe began; nil before the first.
+    var probedAt: ClusterCore.Instant?
+    var roundTripMS: Double?
 
-    package nonisolated var name: String { address.description }
+    nonisolated static let controlDeadline = Duration.seconds(8)
 
-    nonisolated var address: PeerAddress { PeerAddress(host: host, port: port) }
-
-    init(
-        _ id: EndpointID, _ endpoint: PeerAddress, weight: Int, origin: Origin, login: SQLLogin, probeDeadline: Duration
-    ) {
-        self.id = id
-        host = endpoint.host
-        port = endpoint.port
+    init(_ address: PeerAddress, weight: Int, origin: DiscoveryState, in site: GaleraSite) {
+        id = EndpointID(site.allEndpoints.count)
+        self.address = address
         self.weight = weight
         self.origin = origin
-        watchdog = NodeWatchdog(login, host: host, port: port)
+        login = site.login.configuration(at: address)
+        watchdog = NodeWatchdog(site.login, at: address, site.environment)
         probe = SQLRunner(
-            login.configuration(host: host, port: port, initStatements: GaleraProbe.initStatements),
-            deadline: probeDeadline, name: "probe-\(endpoint.host):\(endpoint.port)")
-        control = SQLRunner(
-            login.configuration(host: host, port: port, initStatements: []), deadline: .seconds(5),
-            name: "control-\(endpoint.host):\(endpoint.port)")
-        tracker = EndpointTracker(now: SystemClock().now)
+            site.login.configuration(at: address, initStatements: GaleraProbe.initStatements),
+            deadline: max(.milliseconds(400), site.probeInterval * 3 / 2), name: "probe-\(address)")
+        control = SQLRunner(login, deadline: .seconds(5), name: "control-\(address)")
+        polling = site.jobs.makeJob("polling \(address)")
+        repairing = site.jobs.makeJob("repairing \(address)")
+        listedAt = site.clock.now
+        tracker = EndpointTracker(now: listedAt)
     }
 
-    /// - Parameter need: What is to be read from its binary logs; nil for nothing.
+    nonisolated var name: String { address.description }
+    var verdict: EndpointVerdict { tracker.assessment.verdict }
+    var isReachable: Bool { verdict != .unreachable }
+    var isWritable: Bool { verdict.isUsable && observation?.isReadOnly == false }
+
+    /// - Parameter need: The transactions that must be in the node's binary logs; nil if none are read.
     func candidate(for need: BinlogNeed?) -> EndpointCandidate {
         EndpointCandidate(
             id: id, weight: weight, assessment: tracker.assessment, since: tracker.since,
             missing: need?.missing(whenLogsBeginAfter: observation?.binlogStart))
     }
 
-    /// Whether it answered lately.
-    package var isReachable: Bool { tracker.assessment.verdict != .unreachable }
-
-    func saw(_ seen: GaleraObservation, roundTripMS: Double) {
-        observation = seen
-        self.roundTripMS = roundTripMS
+    /// Reads the node's state, whichever cluster it belongs to.
+    ///
+    /// - Parameter inSync: First waits until the node has applied everything that its cluster has certified.
+    func observe(inSync: Bool) async throws(SQLError) -> GaleraObservation {
+        try await control.run(deadline: Self.controlDeadline) { session throws(SQLError) in
+            inSync
+                ? try GaleraProbe.observeInSync(session, channel: GaleraSite.channelName)
+                : try GaleraProbe.observe(session, channel: GaleraSite.channelName)
+        }
     }
 
-    /// - Parameter runsEvents: nil when that was left as it was.
-    func wasSet(readOnly: Bool, runsEvents: Bool?) {
-        observation?.isReadOnly = readOnly
-        if let runsEvents { observation?.runsEvents = runsEvents }
+    /// Sets `read_only`, and stops scheduled events, whose definers may be exempt from it.
+    func fence() async throws(SQLError) {
+        try await control.run(deadline: Self.controlDeadline) { session throws(SQLError) in
+            try EventScheduler.switchEvents(on: false, session)
+            try session.query("SET SESSION lock_wait_timeout=6")
+            try session.query("SET GLOBAL read_only = ON")
+        }
+        observation?.isReadOnly = true
+        observation?.runsEvents = false
     }
 
-    /// - Returns: whether the verdict changed.
-    func judge(_ sample: ProbeSample, begun: ClusterCore.Instant) -> Bool {
-        probedAt = begun
-        return tracker.handle(sample, now: SystemClock().now)
+    /// Stops and deletes the bridge's replica channel. After this returns, the channel applies nothing.
+    func removeChannel(deadline: Duration = .seconds(10)) async throws(SQLError) {
+        let name = GaleraSite.channelName
+        try await control.run(deadline: deadline) { session throws(SQLError) in
+            for statement in ["STOP SLAVE '\(name)'", "RESET SLAVE '\(name)' ALL"] {
+                do throws(SQLError) { try session.query(statement) } catch {
+                    // Error 1617 means that the channel does not exist. ER_SLAVE_NOT_RUNNING is only a warning.
+                    if error.errno != 1617 { throw error }
+                }
+            }
+        }
+    }
+
+    /// Runs `statement` with the GTID sequence number `sequence`, or a higher one if the cluster is already past it. That
+    /// can be so although its binlogs are not, because transactions that changed nothing take a number too.
+    ///
+    /// - Returns: The sequence number that the transaction got.
+    @discardableResult
+    func write(_ statement: String, as sequence: UInt64) async throws(SQLError) -> UInt64 {
+        try await control.run(deadline: .seconds(60)) { session throws(SQLError) in
+            var (number, step): (UInt64, UInt64) = (sequence, 1)
+            while true {
+                do throws(SQLError) {
+                    try session.query("SET SESSION wsrep_gtid_seq_no = \(number)")
+                    break
+                } catch {
+                    // Error 1231 means that the sequence number is not above the cluster's current one.
+                    guard error.errno == 1231, step < 1 << 40 else { throw error }
+                    (number, step) = (number + step, step * 2)
+                }
+            }
+            try session.query(statement)
+            return number
+        }
     }
 
     func close() {
-        polling?.cancel()
+        polling.cancel()
         watchdog.close()
-        repairing?.cancel()
+        repairing.cancel()
         probe.close()
         control.close()
     }
 }
 
-/// Keeps every agent from feeding half a copy.
+/// A marker row that keeps every agent from replicating into a partly loaded site.
 enum ReloadMark {
     static let unfinished =
-        "this site holds only a part of the other site's data. Run `wolfscale bridge reload` here if that does not go on by itself"
+        "this site holds only a part of the other site's data. Run `wolfscale bridge reload` here if loading does not resume automatically"
 
-    /// Has a row while the cluster holds a part of a copy.
+    /// The marker table, which has a row while a reload is incomplete.
     static let table = "mysql.wolfscale_reload"
 
     @NodeLoop static func isUnfinished(at endpoint: SiteEndpoint) async throws(SQLError) -> Bool {
         do throws(SQLError) {
             return try await endpoint.control.query("SELECT COUNT(*) FROM \(table)").scalar != "0"
         } catch {
-            // There was never a copy.
+            // The marker table does not exist if the site was never reloaded.
             if error.errno == 1146 { return false }
             throw error
         }

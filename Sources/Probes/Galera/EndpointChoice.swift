@@ -1,13 +1,13 @@
 import ClusterCore
 
-/// One endpoint as the choice sees it.
+/// The facts by which ``EndpointChoice`` ranks a Galera node.
 public struct EndpointCandidate: Sendable, Hashable {
     public var id: EndpointID
     public var weight: Int
     public var assessment: EndpointAssessment
-    /// Since when the verdict has been what it is.
+    /// When the node's verdict last changed.
     public var since: Instant
-    /// What its binary logs lack of what is to be read from them; nil when they have it all, or when nothing is read.
+    /// Which needed transactions the node's binary logs lack; nil if none.
     public var missing: String?
 
     public init(
@@ -20,9 +20,9 @@ public struct EndpointCandidate: Sendable, Hashable {
         self.missing = missing
     }
 
-    /// What counts before the weight; nil when it must not be used at all.
-    fileprivate var fitness: Fitness? {
-        assessment.verdict.rank.map { Fitness(hasBinlogs: missing == nil, rank: $0) }
+    /// The node's rank, which takes precedence over its weight; nil if it is unusable.
+    fileprivate var fitness: EndpointRank? {
+        assessment.verdict.rank.map { EndpointRank(hasBinlogs: missing == nil, rank: $0) }
     }
 
     fileprivate var trouble: String {
@@ -31,23 +31,23 @@ public struct EndpointCandidate: Sendable, Hashable {
     }
 }
 
-private struct Fitness: Comparable {
+private struct EndpointRank: Comparable {
     var hasBinlogs: Bool
     var rank: Int
 
     static func < (a: Self, b: Self) -> Bool { a.hasBinlogs == b.hasBinlogs ? a.rank < b.rank : b.hasBinlogs }
 }
 
-/// Which endpoint to use. A pure function.
+/// The Galera node that the bridge should use, and why.
 ///
-/// First it must have the binary logs that are to be read. Then the best class counts (healthy, then degraded, then donor or desynced;
-/// others never), then the weight. Once chosen, an endpoint is kept while none of a better class is there; a heavier one of the same
-/// class takes over only after it has been well for a while.
+/// Nodes rank first by having the needed binary logs, then by verdict (healthy, degraded, donor or desynced; others
+/// never), then by weight. The current node is kept until another ranks higher; a higher weight alone wins only after a
+/// stable period.
 public struct EndpointChoice: Sendable, Hashable {
     public var id: EndpointID?
     public var reason: String
 
-    /// How long a heavier endpoint must be well before the present one is left for it.
+    /// How long a node with a higher weight must be stable before it replaces the current one.
     static let preferAfter = Duration.seconds(30)
 
     public init(id: EndpointID?, reason: String) {
@@ -67,13 +67,13 @@ public struct EndpointChoice: Sendable, Hashable {
         if let present, let heaviest {
             let isSettled = now.duration(since: heaviest.since) >= preferAfter
             if heaviest.weight <= present.weight || !isSettled { return EndpointChoice(id: present.id, reason: "") }
-            return EndpointChoice(id: heaviest.id, reason: "its weight is higher, and it has been well for a while")
+            return EndpointChoice(id: heaviest.id, reason: "its weight is higher, and it has been stable for a while")
         }
         let reason = candidates.first { $0.id == current }?.trouble ?? "the first choice"
         return EndpointChoice(id: heaviest?.id, reason: reason)
     }
 
-    /// For people: what speaks for the endpoint in use, compared with the others.
+    /// Explains, for status output, why the node in use is preferred to the others.
     public static func explain(_ id: EndpointID, among candidates: [EndpointCandidate]) -> String {
         guard let used = candidates.first(where: { $0.id == id }) else { return "" }
         let others = candidates.filter { $0.id != id }
@@ -86,5 +86,34 @@ public struct EndpointChoice: Sendable, Hashable {
         if equal.isEmpty { return "in a better state than the others" }
         return equal.allSatisfy { $0.weight < used.weight }
             ? "of those in good state, it has the highest weight" : "in good state, and in use already"
+    }
+}
+
+/// The transactions that a reader needs from a node's binary logs: everything after a position.
+///
+/// A Synced node may lack them, after a state transfer or after purging old files.
+public struct BinlogNeed: Sendable, Hashable {
+    public var position: GTIDPosition
+    /// The GTID domains that must be complete. Other domains are node-local, and are read from their current end.
+    public var domains: Set<UInt32>
+
+    public init(after position: GTIDPosition, domains: Set<UInt32>) {
+        self.position = position
+        self.domains = domains
+    }
+
+    /// Describes what a node's binary logs lack; nil if they lack nothing, or their start is unknown.
+    ///
+    /// - Parameter start: The position after which the node's oldest binary log begins.
+    public func missing(whenLogsBeginAfter start: GTIDPosition?) -> String? {
+        guard let start else { return nil }
+        for begin in start.gtids where domains.contains(begin.domain) {
+            let held = position[begin.domain]
+            if held.map({ $0.sequence < begin.sequence }) ?? true {
+                let wanted = held.map { "everything after \($0)" } ?? "all of domain \(begin.domain)"
+                return "its binary logs begin after \(begin), and \(wanted) is needed"
+            }
+        }
+        return nil
     }
 }

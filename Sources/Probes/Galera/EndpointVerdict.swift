@@ -1,28 +1,31 @@
 import ClusterCore
 
-/// What an endpoint is good for.
+/// The health of a Galera node, which decides whether the bridge may use it.
 public enum EndpointVerdict: String, Sendable, Hashable, Codable, CaseIterable {
     case healthy
-    /// In its cluster and in sync, but under strain, or with a replication filter.
+    /// The node is Synced, but has a long receive queue or a replication filter.
     case degraded
-    /// Gives its state to another node: the last resort.
+    /// The node is the donor of a state transfer. It is used only as a last resort.
     case donor
-    /// Takes its state from another node, or catches up.
+    /// The node is receiving a state transfer, or catching up.
     case joining
-    /// Out of flow control, and perhaps far behind: the last resort.
+    /// The node is exempt from flow control, and may be far behind. It is used only as a last resort.
     case desynced
-    /// Outside the primary component, or in an older view of the cluster than others are.
+    /// The node is outside the primary component, or has an older view of the cluster than other nodes.
     case nonPrimary = "non-primary"
-    /// Refuses queries by its configuration, or has no complete binary log to read.
+    /// The node is configured to reject queries, or has no complete binary log.
     case rejecting
     case unreachable
-    /// Of another cluster than this site's, or of none.
+    /// The node's cluster UUID or GTID domain differs from this site's.
     case mismatched
 
     /// Whether the node takes part in its cluster, so that clients can use it.
     public var isUsable: Bool { rank != nil }
 
-    /// Higher is better; nil must not be used at all.
+    /// Whether the node is Synced with the primary component, and accepts queries.
+    public var isSynced: Bool { self == .healthy || self == .degraded }
+
+    /// The preference among verdicts, where higher is better; nil for an unusable node.
     var rank: Int? {
         switch self {
         case .healthy: 3
@@ -32,7 +35,7 @@ public enum EndpointVerdict: String, Sendable, Hashable, Codable, CaseIterable {
         }
     }
 
-    /// Whether one look is enough to believe it: what says so can't be a passing moment of a node that is all right.
+    /// Whether one probe establishes the verdict, because a healthy node never shows it transiently.
     fileprivate var isCertain: Bool {
         switch self {
         case .nonPrimary, .rejecting, .mismatched, .joining: true
@@ -41,12 +44,12 @@ public enum EndpointVerdict: String, Sendable, Hashable, Codable, CaseIterable {
     }
 }
 
-/// A verdict and why.
+/// The verdict on a Galera node, with its reason.
 public struct EndpointAssessment: Sendable, Hashable {
     public var verdict: EndpointVerdict
-    /// A sentence; empty for a healthy one.
+    /// Why the node is not healthy; empty if it is.
     public var reason: String
-    /// Whether one look is enough to believe it.
+    /// Whether one probe establishes the verdict, without confirmation by the next.
     public var isCertain: Bool
 
     public init(_ verdict: EndpointVerdict, _ reason: String = "", isCertain: Bool? = nil) {
@@ -55,15 +58,15 @@ public struct EndpointAssessment: Sendable, Hashable {
         self.isCertain = isCertain ?? verdict.isCertain
     }
 
-    /// From one look.
-    /// - Parameters:
-    ///   - expected: the cluster that this site is known to be; nil when that is not known yet.
-    ///   - newestConfID: the highest `wsrep_cluster_conf_id` that any endpoint of this cluster has shown lately.
+    /// Assesses a node from a single probe.
+    /// - Parameter expected: This site's cluster; nil if that is not known yet.
+    /// - Parameter newestConfID: The highest `wsrep_cluster_conf_id` that any node of this cluster has reported
+    ///   recently.
     public init(_ seen: GaleraObservation, expected: GaleraIdentity?, newestConfID: UInt64 = 0) {
         self = Self.assess(seen, expected, newestConfID)
     }
 
-    /// Above so many write sets waiting to be applied, a node counts as degraded.
+    /// The length of `wsrep_local_recv_queue` above which a node counts as degraded.
     static let receiveQueueMax = 1_000
 
     private static func assess(_ seen: GaleraObservation, _ expected: GaleraIdentity?, _ newest: UInt64) -> Self {
@@ -84,7 +87,7 @@ public struct EndpointAssessment: Sendable, Hashable {
             return Self(.nonPrimary, "it is not in the primary component (\(seen.clusterStatus))")
         }
         if seen.confID < newest, newest != .max {
-            // Perhaps it was only looked at a moment earlier than they.
+            // The node may merely have been probed just before a view change.
             return Self(
                 .nonPrimary, "its view of the cluster (\(seen.confID)) is older than that of others (\(newest))",
                 isCertain: false)
@@ -96,7 +99,7 @@ public struct EndpointAssessment: Sendable, Hashable {
         if seen.localState == 2 {
             if seen.isDesynced { return Self(.desynced, "wsrep_desync is ON") }
             if seen.donorRejectsQueries { return Self(.rejecting, "it is a donor, and donors reject queries here") }
-            return Self(.donor, "it gives its state to another node")
+            return Self(.donor, "it is the donor of a state transfer")
         }
         if seen.localState != 4 || !seen.isReady {
             return Self(.joining, "it is \(seen.localStateComment.isEmpty ? "starting" : seen.localStateComment)")
@@ -107,5 +110,63 @@ public struct EndpointAssessment: Sendable, Hashable {
             return Self(.degraded, "\(seen.receiveQueue) write sets wait to be applied")
         }
         return Self(.healthy)
+    }
+}
+
+/// The result of one probe of a Galera node.
+public enum ProbeSample: Sendable, Hashable {
+    case seen(EndpointAssessment)
+    /// The connection or the login was refused, so the node counts as unreachable immediately.
+    case refused(String)
+    /// The probe timed out, or lost its connection.
+    case silent(String)
+}
+
+/// Debounces the probes of a Galera node into a stable verdict.
+///
+/// A bad state that cannot be transient counts immediately. Other states, and every recovery, must be seen several
+/// times in a row.
+public struct EndpointTracker: Sendable, Hashable {
+    public private(set) var assessment: EndpointAssessment
+    /// When the node's verdict last changed.
+    public private(set) var since: Instant
+    private var candidate: EndpointAssessment?
+    private var candidateCount = 0
+    private var hasProbed = false
+
+    /// How many consecutive probes must show a worse state that may be transient.
+    static let probesForWorse = 2
+    /// How many consecutive probes must show a better state.
+    static let probesForBetter = 3
+
+    public init(now: Instant) {
+        assessment = EndpointAssessment(.unreachable, "it has not been probed yet")
+        since = now
+    }
+
+    /// - Returns: whether the verdict changed.
+    public mutating func handle(_ sample: ProbeSample, now: Instant) -> Bool {
+        let new: EndpointAssessment
+        switch sample {
+        case .seen(let seen): new = seen
+        case .refused(let reason), .silent(let reason): new = EndpointAssessment(.unreachable, reason)
+        }
+        let isCertain = if case .refused = sample { true } else { new.isCertain }
+        let isFirst = !hasProbed
+        hasProbed = true
+        if new.verdict == assessment.verdict {
+            candidate = nil
+            assessment.reason = new.reason
+            return false
+        }
+        candidateCount = candidate?.verdict == new.verdict ? candidateCount + 1 : 1
+        candidate = new
+        let better = (new.verdict.rank ?? 0) > (assessment.verdict.rank ?? 0)
+        let needed = isFirst || (isCertain && !better) ? 1 : better ? Self.probesForBetter : Self.probesForWorse
+        guard candidateCount >= needed else { return false }
+        assessment = new
+        since = now
+        candidate = nil
+        return true
     }
 }

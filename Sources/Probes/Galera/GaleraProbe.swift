@@ -2,13 +2,13 @@ import ClusterCore
 import Foundation
 import MariaDBClient
 
-/// Asks a Galera node how it is, by plain SQL that also a node outside the primary component answers.
+/// Reads a Galera node's state, with SQL that also works outside the primary component.
 public enum GaleraProbe {
-    /// For sessions that probe: a node that is not ready answers all the same, and no read waits for the cluster.
+    /// The settings of a probe session: a node that is not ready still answers, and no read waits for the cluster.
     public static let initStatements = ["SET SESSION wsrep_dirty_reads=ON, wsrep_sync_wait=0, lock_wait_timeout=2"]
 
     private static let variables = """
-        SELECT @@version AS version, @@server_id AS server_id, \(SQLSession.isReadOnly) AS read_only, \
+        SELECT @@server_id AS server_id, \(SQLSession.isReadOnly) AS read_only, \
         @@gtid_slave_pos AS gtid_slave_pos, @@gtid_binlog_pos AS gtid_binlog_pos, \
         @@gtid_binlog_state AS gtid_binlog_state, @@wsrep_on AS wsrep_on, @@wsrep_desync AS wsrep_desync, \
         @@wsrep_reject_queries AS wsrep_reject_queries, @@wsrep_gtid_domain_id AS wsrep_gtid_domain_id, \
@@ -18,11 +18,11 @@ public enum GaleraProbe {
         @@log_bin_basename IS NOT NULL AS has_binlog
         """
 
-    /// Blocks: call it from a runner's thread.
-    /// - Parameter channel: the name of the bridge's replica channel.
+    /// Reads the node's variables and wsrep status. This blocks, so call it on an `SQLRunner`'s thread.
+    /// - Parameter channel: The name of the bridge's replica channel.
     public static func observe(_ session: SQLSession, channel: String) throws(SQLError) -> GaleraObservation {
-        let variables = Answer(try session.query(Self.variables).dictionaries.first ?? [:])
-        let status = Answer(try DatabaseProbe.status(session, like: "wsrep_%"))
+        let variables = ServerVariableValues(try session.query(Self.variables).dictionaries.first ?? [:])
+        let status = ServerVariableValues(try DatabaseProbe.status(session, like: "wsrep_%"))
         guard variables.flag("wsrep_on") else {
             throw SQLError(kind: .client, message: "this server is not a Galera node (wsrep_on is OFF)")
         }
@@ -42,14 +42,13 @@ public enum GaleraProbe {
             receiveQueue: status.number("wsrep_local_recv_queue"),
             flowControlPausedNs: status.number("wsrep_flow_control_paused_ns"),
             lastCommitted: status.number("wsrep_last_committed"),
-            certificationFailures: status.number("wsrep_local_cert_failures"),
             serverID: variables.number("server_id"), domain: variables.number("wsrep_gtid_domain_id"),
             slavePosition: try variables.parsed("gtid_slave_pos") { GTIDPosition($0) },
             binlogPosition: try variables.parsed("gtid_binlog_pos") { GTIDPosition($0) },
             binlogState: try variables.parsed("gtid_binlog_state") { GTIDState($0) },
             binlogStart: try binlogStart(session), isReadOnly: variables.flag("read_only"),
             runsEvents: variables.flag("event_scheduler"), channel: channel.map { ReplicaChannel($0) },
-            versionText: variables.text("version"), localDomain: variables.number("gtid_domain_id"),
+            localDomain: variables.number("gtid_domain_id"),
             writeSetBytesMax: variables.number("wsrep_max_ws_size"),
             writeSetRowsMax: variables.number("wsrep_max_ws_rows"),
             filters: try ReplicationFilter.read(session, channel: channel),
@@ -58,7 +57,7 @@ public enum GaleraProbe {
             resultSettings: try ResultSettings.read(session))
     }
 
-    /// Waits until the node has applied all that the cluster had certified when this began, then looks.
+    /// Waits until the node has applied everything that the cluster has certified so far, and then reads its state.
     public static func observeInSync(_ session: SQLSession, channel: String) throws(SQLError) -> GaleraObservation {
         try session.query("SET SESSION wsrep_sync_wait=1")
         try session.query("SELECT COUNT(*) FROM mysql.gtid_slave_pos")
@@ -76,34 +75,23 @@ public enum GaleraProbe {
         ).scalar.map { $0 != "OFF" }
     }
 
-    /// The oldest binary log begins with a list of what came before it.
+    /// Reads the `Gtid_list` event of the oldest binary log, which gives the position before that file.
     private static func binlogStart(_ session: SQLSession) throws(SQLError) -> GTIDPosition? {
-        do throws(SQLError) {
-            let events = try session.query("SHOW BINLOG EVENTS LIMIT 4").dictionaries
-            guard let list = events.first(where: { $0["Event_type"] == "Gtid_list" })?["Info"] else { return nil }
-            return GTIDPosition(list.trimmingCharacters(in: CharacterSet(charactersIn: "[] ")))
-        } catch {
-            if error.kind == .server { return nil }
-            throw error
-        }
+        let events = try session.queryIfAllowed("SHOW BINLOG EVENTS LIMIT 4")?.dictionaries
+        guard let list = events?.first(where: { $0["Event_type"] == "Gtid_list" })?["Info"] else { return nil }
+        return GTIDPosition(list.trimmingCharacters(in: CharacterSet(charactersIn: "[] ")))
     }
 
-    /// The table is not to be read while a node takes its state from another.
+    /// The cluster's members; nil if the table is unreadable, as during a state transfer.
     public static func members(_ session: SQLSession) throws(SQLError) -> [GaleraMember]? {
-        do throws(SQLError) {
-            return try session.query(
-                "SELECT node_uuid, node_name, node_incoming_address FROM mysql.wsrep_cluster_members"
-            )
+        try session.queryIfAllowed(
+            "SELECT node_uuid, node_name, node_incoming_address FROM mysql.wsrep_cluster_members")?
             .rows.map { GaleraMember(id: $0[0] ?? "", name: $0[1] ?? "", address: $0[2] ?? "") }
-        } catch {
-            if error.kind == .server { return nil }
-            throw error
-        }
     }
 }
 
-/// Values by name. A node that is just starting does not have them all, so a missing one is empty or 0.
-private struct Answer {
+/// Server variables by name. A starting node lacks some, so a missing one reads as empty or 0.
+private struct ServerVariableValues {
     private let values: [String: String]
 
     init(_ values: [String: String]) { self.values = values }
@@ -118,5 +106,15 @@ private struct Answer {
             throw SQLError(kind: .client, message: "the server gives '\(text)' for \(name)")
         }
         return value
+    }
+}
+
+extension SQLSession {
+    /// Returns nil if the server rejects the query. Connection errors are still thrown.
+    func queryIfAllowed(_ sql: String) throws(SQLError) -> SQLResult? {
+        do throws(SQLError) { return try query(sql) } catch {
+            if error.kind == .server { return nil }
+            throw error
+        }
     }
 }

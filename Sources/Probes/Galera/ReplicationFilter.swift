@@ -4,12 +4,12 @@ import MariaDBClient
 public struct ReplicationFilter: Sendable, Hashable {
     public var name: String
     public var value: String
-    /// The value with which nothing is left out.
+    /// The value with which the setting filters nothing.
     var safeValue: String
-    /// Whether it belongs to the bridge's replica channel alone.
-    var isOfChannel = false
+    /// Whether the filter is set on the bridge's replica channel, rather than globally.
+    var isChannelFilter = false
 
-    /// Variables, and their safe values.
+    /// The server variables that can drop changes, each with its safe value.
     private static let variables: KeyValuePairs<String, String> = [
         "replicate_do_db": "", "replicate_ignore_db": "", "replicate_do_table": "", "replicate_ignore_table": "",
         "replicate_wild_do_table": "", "replicate_wild_ignore_table": "", "replicate_rewrite_db": "",
@@ -21,14 +21,10 @@ public struct ReplicationFilter: Sendable, Hashable {
     /// - Parameter channel: The row of `SHOW ALL SLAVES STATUS` for the bridge's channel, which can have filters of its own.
     public static func read(_ session: SQLSession, channel: [String: String]? = nil) throws(SQLError) -> [Self] {
         var values = try DatabaseProbe.variables(session, variables.map(\.key))
-        // Before MariaDB 11.2, the binlog filters are no variables.
-        do throws(SQLError) {
-            for (column, value) in try session.query("SHOW MASTER STATUS").dictionaries.first ?? [:] {
-                values[column.lowercased()] = value
-            }
-        } catch {
-            // The checks report an account that lacks privileges.
-            guard error.kind == .server else { throw error }
+        // Before MariaDB 11.2, the binlog filters appear only in SHOW MASTER STATUS.
+        // A missing privilege is ignored here, because the settings check reports it.
+        for (column, value) in try session.queryIfAllowed("SHOW MASTER STATUS")?.dictionaries.first ?? [:] {
+            values[column.lowercased()] = value
         }
         return find(in: values, channel: channel ?? [:])
     }
@@ -40,16 +36,16 @@ public struct ReplicationFilter: Sendable, Hashable {
                 return Self(name: name, value: value, safeValue: safe)
             }
             guard safe.isEmpty, let value = ofChannel[name], !value.isEmpty else { return nil }
-            return Self(name: name, value: value, safeValue: safe, isOfChannel: true)
+            return Self(name: name, value: value, safeValue: safe, isChannelFilter: true)
         }
     }
 
-    /// What is wrong, as a clause.
+    /// The filter's consequence, as a clause for a message.
     public var effect: String { "\(name) is \(value), so changes can be missing at the standby site" }
 
-    /// What to do on the node, as a clause.
+    /// How to remove the filter from the node, as a clause for a message.
     public var remedy: String {
-        if isOfChannel { return "remove wolfscale.\(name) from the option file, and restart the node" }
+        if isChannelFilter { return "remove wolfscale.\(name) from the option file, and restart the node" }
         if Self.needRestart.contains(name) { return "remove \(name) from the option file, and restart the node" }
         let value = safeValue.isEmpty ? "''" : safeValue
         return "run SET GLOBAL \(name) = \(value), and correct the option file"

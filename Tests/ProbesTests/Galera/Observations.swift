@@ -10,9 +10,9 @@ func healthyNode(
         isPrimaryComponent: true, clusterStatus: "Primary", localState: 4, localStateComment: "Synced", isReady: true,
         isConnected: true, isDesynced: false, rejectsQueries: "NONE", donorRejectsQueries: false, stateID: "cluster-a",
         confID: 7, clusterSize: 3, nodeID: "node-1", nodeName: "a1", members: nil,
-        receiveQueue: 0, flowControlPausedNs: 0, lastCommitted: 100, certificationFailures: 0, serverID: 101, domain: 1,
+        receiveQueue: 0, flowControlPausedNs: 0, lastCommitted: 100, serverID: 101, domain: 1,
         slavePosition: GTIDPosition(), binlogPosition: GTIDPosition(), binlogState: GTIDState(), isReadOnly: false,
-        channel: nil, versionText: "10.11.19-MariaDB")
+        channel: nil)
     change(&seen)
     return seen
 }

@@ -10,19 +10,19 @@ import ReplicatedLog
 import Replication
 
 /// Shows an administrator the row at which the applier stopped. The result holds row data: never log it.
-extension BridgeDriver {
+extension BridgeChannel {
     /// - Returns: nil when the applier has not stopped at an error.
-    package func conflict() async throws -> BridgeConflict? {
+    func conflict() async throws -> BridgeConflict? {
         var stopped = holder
-        if case .following(.faulted(let id, _)) = bridge.state { stopped = id }
+        if case .following(.faulted(let id, _)) = site.state { stopped = id }
         guard let endpoint = stopped.map({ site[$0] }) else { return nil }
-        let runner = SQLRunner(login(to: endpoint), deadline: .seconds(25), name: "conflict")
+        let runner = SQLRunner(endpoint.login, deadline: .seconds(25), name: "conflict")
         defer { runner.close() }
         let channel = try await runner.query("SHOW ALL SLAVES STATUS").dictionaries.first {
             $0["Connection_name"] == GaleraSite.channelName
         }
         guard let error = channel?["Last_SQL_Error"]?.shortened(to: 2_000), !error.isEmpty else { return nil }
-        let held = try await channelStart(after: observe(endpoint, inSync: false).position)
+        let held = try await site.channelStart(after: site.observe(endpoint, inSync: false).position)
         let events = try await threads.runIfActive { [log = cluster.log] in
             try Self.firstTransaction(after: held, in: log)
         }

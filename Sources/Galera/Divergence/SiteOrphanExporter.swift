@@ -1,39 +1,52 @@
 import APIModel
 import ClusterCore
+import Config
 import Foundation
 import Logging
-import MariaDBClient
 import MariaDBWire
-import NIOCore
 import NIOPosix
 import Orphans
 import Platform
 import Probes
+import Reconciler
 import ReplicatedLog
 import Replication
 
-/// Exports the transactions of this cluster that the log lacks, before anything is done about them (I6), and undoes them.
-extension BridgeDriver {
-    /// An earlier export of the same orphans is used again.
+/// Exports the transactions of this cluster that the log lacks, before anything is done about them. (I6)
+@NodeLoop
+final class SiteOrphanExporter: SiteComponent {
+    let site: GaleraSite
+    var latest: OrphanExport?
+
+    private static let leaderReportTimeout = Duration.seconds(10)
+
+    init(_ site: GaleraSite) { self.site = site }
+
+    private var directory: String { configuration.node.dataDirectory + "/orphans" }
+
+    /// A hidden folder for an export in progress, which gets its final name when it is complete.
+    func makeDraft() -> OrphanFolder { OrphanFolder(directory: "\(directory)/.draft-\(UUID().uuidString)") }
+
+    /// Exports the site's orphans, or returns an earlier export of the same ones.
     ///
-    /// - Parameter wasSetBack: What the cluster wrote since then has the GTIDs of transactions in the log. So all of its own is written.
+    /// - Parameter wasSetBack: The cluster was restored or replaced, so its GTIDs may collide with the log's. Then its
+    ///   whole GTID domain is exported.
     func exportOrphans(from endpoint: SiteEndpoint, wasSetBack: Bool = false) async throws -> OrphanExport {
-        if bridge.divergedAt != nil { try await awaitLeaderReport() }
+        if site.reconciler.machine.divergedAt != nil { try await awaitLeaderReport() }
         var common = try await sharedPosition()
-        if wasSetBack { common = GTIDPosition(common.gtids.filter { $0.domain != identity?.domain }) }
-        let endpoint = site.best(for: need(after: common)) ?? endpoint
-        let seen = try await wasSetBack ? look(at: endpoint) : observe(endpoint, inSync: true)
-        let held = GTIDState(seen.binlogState.gtids.filter { [domains] in domains.contains($0.domain) })
+        if wasSetBack { common = common.excluding(site.ownDomain) }
+        let endpoint = site.best(for: site.need(after: common)).id.map { site[$0] } ?? endpoint
+        let seen = try await wasSetBack ? endpoint.observe(inSync: true) : site.observe(endpoint, inSync: true)
+        let held = seen.binlogState.restricted(to: site.domains)
         var start = Self.exportStart(common, held: seen.binlogState.position)
         // The bridge does not ship other domains, so they hold no orphans. A reload would still discard them.
         let others = GTIDPosition(seen.binlogState.gtids.filter { !wasSetBack && held.position[$0.domain] == nil })
         start.advance(to: others)
         let range = OrphanManifest.Site(
             after: GTIDState(start.gtids.filter { held.position[$0.domain] != nil }), through: held,
-            isIncomplete: need(after: common).missing(whenLogsBeginAfter: seen.binlogStart) != nil)
+            isIncomplete: site.need(after: common).missing(whenLogsBeginAfter: seen.binlogStart) != nil)
         let obstacle = wasSetBack ? Self.ambiguous : site.memory.isApplierStopped == true ? Self.correction : nil
-        // An export gets its name when it is complete.
-        let draft = OrphanFolder(directory: "\(settings.orphanDirectory)/.draft-\(UUID().uuidString)")
+        let draft = makeDraft()
         do {
             try await read(endpoint, seen, after: start, to: draft)
             if !others.isEmpty {
@@ -44,7 +57,7 @@ extension BridgeDriver {
                     try aside.seal(shared: GTIDState())
                 }
             }
-            let (folder, isNew) = try await threads.runIfActive { [parent = settings.orphanDirectory] in
+            let (folder, isNew) = try await threads.runIfActive { [parent = directory] in
                 try OrphanExport.describe(draft)
                 let manifest = try draft.seal(
                     shared: GTIDState(), site: wasSetBack ? nil : range, obstacle: obstacle)
@@ -64,21 +77,47 @@ extension BridgeDriver {
         }
     }
 
+    /// An export with every orphan of the diverged site, and the GTID state that it covers. Orphans written since the
+    /// last export are exported first.
+    func currentExport() async throws -> (folder: OrphanFolder, through: GTIDState) {
+        try await awaitLeaderReport()
+        let endpoint = try divergedEndpoint()
+        let seen = try await site.observe(endpoint, inSync: true)
+        let held = seen.binlogState.position.restricted(to: site.domains)
+        let start = Self.exportStart(try await sharedPosition(), held: held)
+        if let folder = latest.map({ OrphanFolder(directory: $0.directory) }),
+            let range = try await threads.runIfActive({ try? folder.manifest().site }), !range.hasRejoined,
+            range.through.position.covers(held), start.covers(range.after.position)
+        {
+            return (folder, range.through)
+        }
+        let export = try await exportOrphans(from: endpoint)
+        latest = export
+        let folder = OrphanFolder(directory: export.directory)
+        return (folder, try await threads.runIfActive { try folder.manifest().site?.through ?? GTIDState() })
+    }
+
+    /// The chosen node. Throws unless the site is diverged.
+    func divergedEndpoint() throws -> SiteEndpoint {
+        if case .diverged = site.state, let endpoint = site.chosen { return endpoint }
+        throw ControlError.wrongState("the site is \(site.state.name), or none of its nodes is usable")
+    }
+
     /// The last entry that a diverged log shares with the leader's; nil when the log has not diverged.
     ///
     /// Raft reports the first contradiction that it meets, which may lie after the forced takeover. The leader knows
     /// where that was.
-    package var lastSharedLSN: LSN? {
-        (bridge.divergedAt ?? cluster.divergedAt).map {
-            min($0, delegate?.leaderReport?.eraStart ?? $0).previous
+    var lastSharedLSN: LSN? {
+        (site.reconciler.machine.divergedAt ?? cluster.divergedAt).map {
+            min($0, leaderReport?.eraStart ?? $0).previous
         }
     }
 
-    /// Call this before a diverged log is cut back. A cluster that was restored or replaced lacks the orphans that the
+    /// Exports the tail of a diverged log before it is truncated. A restored or replaced cluster lacks orphans that the
     /// log still has.
     ///
-    /// - Parameter held: what the cluster has, and so its own export.
-    package func exportDivergedLog(unlessIn held: GTIDPosition) throws {
+    /// - Parameter held: The cluster's position, which its own export covers.
+    func exportDivergedLog(unlessIn held: GTIDPosition) throws {
         guard let shared = lastSharedLSN.map({ max($0, cluster.log.first.previous) }) else { return }
         var safe = try cluster.log.state(through: shared).position
         safe.advance(to: held)
@@ -86,17 +125,21 @@ extension BridgeDriver {
         try consensus.exportAbandoned(from: shared.next)
     }
 
-    /// Gives up silently: an export without the report is better than none, and ``currentExport()`` completes it.
-    package func awaitLeaderReport() async throws {
-        let deadline = ContinuousClock.now + .seconds(10)
-        while !cluster.isLeader, delegate?.leaderReport == nil, ContinuousClock.now < deadline {
-            try await Task.sleep(for: .milliseconds(20))
-        }
+    /// The leader's report from the current term; nil until it has sent one.
+    var leaderReport: PeerReport? {
+        guard let report = cluster.leader.flatMap(cluster.report(of:)) else { return nil }
+        return report.term.map { $0 == cluster.term } ?? true ? report : nil
     }
 
-    /// The transactions through this position are no orphans.
+    /// Waits for the leader's report, but does not fail without it: a partial export is better than none, and
+    /// ``currentExport()`` completes it.
+    func awaitLeaderReport() async throws {
+        try await clock.wait(upTo: Self.leaderReportTimeout) { cluster.isLeader || leaderReport != nil }
+    }
+
+    /// The GTID position that this site shares with the leader's log. Later transactions are orphans.
     private func sharedPosition() async throws -> GTIDPosition {
-        try await position(through: max(lastSharedLSN ?? cluster.committed, cluster.log.first.previous))
+        try await site.position(through: max(lastSharedLSN ?? cluster.committed, cluster.log.first.previous))
     }
 
     private nonisolated static let ambiguous =
@@ -108,7 +151,7 @@ extension BridgeDriver {
 
     private func report(_ folder: OrphanFolder, isIncomplete: Bool) {
         logger.critical(
-            "this cluster holds transactions that the log has not; they are exported",
+            "this cluster holds transactions that the log lacks; they are exported",
             metadata: ["path": "\(folder.directory)"])
         guard isIncomplete else { return }
         logger.error("the export in \(folder.directory) lacks transactions whose binary logs were purged")
@@ -123,10 +166,8 @@ extension BridgeDriver {
                 try? FileManager.default.removeItem(atPath: draft.directory)
                 try DurableFile.makeDirectory(draft.directory)
             }
-            var source = settings.login.binlogSource(
-                host: endpoint.host, port: endpoint.port, serverID: settings.replicaServerID,
-                start: GTIDPosition(position.gtids.compactMap(seen.binlogState.name(of:))),
-                fragmentBytesMax: settings.fragmentBytesMax, logger: logger)
+            var source = site.binlogSource(
+                endpoint, after: GTIDPosition(position.gtids.compactMap(seen.binlogState.name(of:))))
             source.gtidStrictMode = false
             _ = try await OrphanReader.read(source, skipping: start, to: draft.directory)
         }
@@ -139,7 +180,7 @@ extension BridgeDriver {
         }
     }
 
-    /// Gives the draft its name, or drops it in favour of an export with the same orphans.
+    /// Moves a draft export to its final folder, or deletes it if an earlier export has the same orphans.
     private nonisolated static func publish(
         _ draft: OrphanFolder, _ manifest: OrphanManifest, in parent: String
     ) throws -> (OrphanFolder, isNew: Bool) {
@@ -165,81 +206,14 @@ extension BridgeDriver {
         return (folder, true)
     }
 
-    /// After what the log and the node have in common. A binlog can be read only from a GTID that it holds: in a domain in which the
-    /// node has not come as far as the log (its applier stands still), that is its own last one, and in one that it does not know, none.
+    /// The position at which an export starts to read a node's binlog. That must be a GTID which the binlog holds, so
+    /// the common position is capped at the node's, whose applier may be stalled, and domains that the node lacks are
+    /// dropped.
     nonisolated static func exportStart(_ common: GTIDPosition, held: GTIDPosition) -> GTIDPosition {
         GTIDPosition(
             common.gtids.compactMap { gtid in
                 held[gtid.domain].map { $0.sequence < gtid.sequence ? $0 : gtid }
             })
-    }
-
-    // MARK: Rejoining
-
-    /// The export that has every orphan of the diverged site, and the state through which that holds. Orphans that were
-    /// written since the last export are exported first.
-    package func currentExport() async throws -> (folder: OrphanFolder, through: GTIDState) {
-        try await awaitLeaderReport()
-        guard case .diverged = bridge.state, let endpoint = site.chosen else {
-            throw ControlError.wrongState("the site is \(bridge.state.name), or none of its nodes is usable")
-        }
-        let seen = try await observe(endpoint, inSync: true)
-        let held = GTIDPosition(seen.binlogState.gtids.filter { [domains] in domains.contains($0.domain) })
-        let start = Self.exportStart(try await sharedPosition(), held: held)
-        if let folder = orphans.map({ OrphanFolder(directory: $0.directory) }),
-            let range = try await threads.runIfActive({ try? folder.manifest().site }), !range.hasRejoined,
-            range.through.position.covers(held), start.covers(range.after.position)
-        {
-            return (folder, range.through)
-        }
-        let export = try await exportOrphans(from: endpoint)
-        orphans = export
-        let folder = OrphanFolder(directory: export.directory)
-        return (folder, try await threads.runIfActive { try folder.manifest().site?.through ?? GTIDState() })
-    }
-
-    /// Reverses the orphans of an export at this site, all of them or none.
-    ///
-    /// - Parameter digests: limits it to these orphans.
-    /// - Returns: why they cannot be undone; nil when they are.
-    package func undoOrphans(
-        of folder: OrphanFolder, only digests: Set<String>? = nil, isDryRun: Bool
-    ) async throws -> String? {
-        let (transactions, obstacle) = try await threads.runIfActive { [own = identity?.domain] in
-            try Self.load(folder, only: digests, domain: own)
-        }
-        if let obstacle { return obstacle }
-        // After a reload by another command, the rows would be those that the primary has.
-        guard case .diverged = bridge.state, let endpoint = site.chosen else {
-            throw ControlError.wrongState("the site is \(bridge.state.name), or none of its nodes is usable")
-        }
-        let runner = SQLRunner(login(to: endpoint), deadline: .seconds(3_600), name: "orphans")
-        defer { runner.close() }
-        return try await runner.run { session throws(SQLError) in
-            try OrphanUndo.undo(transactions, isDryRun: isDryRun, session)
-        }
-    }
-
-    private nonisolated static func load(
-        _ folder: OrphanFolder, only digests: Set<String>?, domain: UInt32?
-    ) throws -> ([ByteBuffer], obstacle: String?) {
-        if digests == nil, try folder.manifest().site?.isIncomplete == true {
-            return ([], "the binary logs with the oldest orphans were purged")
-        }
-        let reader = try folder.reader()
-        var (transactions, size) = ([ByteBuffer](), 0)
-        while let events = try reader.next() {
-            let transaction = LoggedTransaction(events)
-            if transaction.isBookkeeping || digests?.contains(transaction.digest) == false { continue }
-            // Accepting its GTID would hide the transaction that the domain's writer logs under the same number.
-            if let gtid = transaction.gtid, gtid.domain != domain {
-                return ([], "\(gtid) was replicated to this site from elsewhere")
-            }
-            size += events.readableBytes
-            if size > OrphanUndo.bytesMax { return ([], "the orphans exceed \(OrphanUndo.bytesMax >> 20) MB") }
-            transactions.append(events)
-        }
-        return (transactions, nil)
     }
 }
 

@@ -1,18 +1,69 @@
 import APIModel
 import ClusterCore
-import Foundation
+import Jobs
 import Logging
-import NIOCore
 import Platform
-import Probes
 import Reconciler
 import ReplicatedLog
 import Replication
 
-/// `wolfscale switchover` on a bridge: the writes move to another site. ``SiteMove`` decides whether, and how.
-extension GaleraBackend {
-    /// - Returns: nil when the leader has to be asked.
-    package func switchover(_ request: SwitchoverRequest) async throws(AdministrationError) -> SwitchoverResult? {
+/// What a ``SiteSwitchover`` needs to know about the local Galera cluster.
+@NodeLoop
+protocol SwitchoverSite: AnyObject, Sendable {
+    /// Why writes at this site may not reach the log; nil while it is healthy.
+    var problemReason: String? { get }
+    /// Why a member of the Galera cluster cannot be fenced; nil if all can.
+    var fencingObstacle: String? { get }
+    /// Why no Galera node is usable; nil if one is.
+    var noNodeReason: String? { get }
+    /// The membership without this site's lease; nil if there is none, or it must be left to expire.
+    func membershipReleasingLease() -> Membership?
+    /// Replaces the endpoint ids in a message by the nodes' addresses.
+    func named(_ text: String) -> String
+}
+
+/// Runs `wolfscale switchover` on a bridge, planned or forced. ``SiteMove`` decides whether the primary site may move,
+/// and how. This type uses only consensus and the ``Bridge`` state machine, never SQL.
+@NodeLoop
+final class SiteSwitchover: NodeComponent {
+    private let leadership: Leadership
+    private let reconciler: RoleReconciler<Bridge>
+    private unowned let site: any SwitchoverSite
+    private lazy var handover = jobs.makeJob("site handover")
+
+    private static let catchUpTimeMax = Duration.seconds(10)
+    /// A switchover waits until the target is at most this many entries behind, or for ``catchUpTimeMax``.
+    private static let backlogGoal: UInt64 = 200
+
+    init(_ leadership: Leadership, _ reconciler: RoleReconciler<Bridge>, site: any SwitchoverSite) {
+        self.leadership = leadership
+        self.reconciler = reconciler
+        self.site = site
+    }
+
+    var environment: NodeEnvironment { leadership.environment }
+    private var consensus: Consensus { leadership.consensus }
+    private var state: BridgeState { reconciler.machine.state }
+    private var isHandingOver: Bool { if case .draining(.handingOver, _, _) = state { true } else { false } }
+
+    /// Makes the site writable again after a failed transfer, and fences it after another site's forced takeover.
+    func handle(_ event: ClusterEvent) {
+        guard case .raft(let notice) = event else { return }
+        if case .transferAborted(_, let obstacle) = notice { reconciler.handle(.handOverFailed(reason: obstacle.text)) }
+        if case .diverged(let lsn, _) = notice { reconciler.handle(.logDiverged(at: lsn)) }
+    }
+
+    /// Fails the switchover in progress if the site could not be drained.
+    func handle(_ notice: BridgeNotice) {
+        if notice.kind == .drainFailed { leadership.transferEnded(.notDrained(reason: notice.reason)) }
+    }
+
+    func stepDown(to target: NodeNumber?, abandoning: Bool) {
+        reconciler.handle(abandoning ? .abandon(target: target) : .stepDown(target: target))
+    }
+
+    /// - Returns: Nil if the request must be forwarded to the leader.
+    func run(_ request: SwitchoverRequest) async throws(AdministrationError) -> SwitchoverResult? {
         var request = request
         // A bridge has one agent at each site.
         if let site = request.site {
@@ -66,57 +117,38 @@ extension GaleraBackend {
         }
         if !leads, !isOwn, isForced {
             throw .refused(
-                reason: "nobody leads, so \(target.id) must be told itself: run `wolfscale switchover --force` there")
+                reason: "nobody leads, so \(target.id) must take over itself: run `wolfscale switchover --force` there")
         }
         return target
     }
 
-    /// As this node sees it now.
     private func siteMove(to target: Member) -> SiteMove {
-        if cluster.isLeader {
-            return SiteMove(
-                source: bridge.asSource, target: targetSite(target), from: identity.nodeID, to: target.id)
-        }
-        // Nobody who leads answers.
-        let from = cluster.sourceSite
-        let isOwn = target.number == identity.number
-        return SiteMove(
-            source: .silent, target: isOwn ? bridge.asTarget : targetSite(target),
-            from: from?.id ?? "the leader",
-            to: target.id)
+        SiteMove(
+            source: cluster.isLeader ? asSource : .silent,
+            target: target.number == identity.number ? asTarget : targetSite(target),
+            from: cluster.isLeader ? identity.nodeID : cluster.sourceSite?.id ?? "the leader", to: target.id)
     }
 
-    /// Writes pause until the target has applied the rest. So a move starts only if the target applies the present backlog
-    /// within seconds. (I9)
-    ///
-    /// - Parameter requiresHealth: Refuses a target with an alarm, such as a filter: its data may differ.
-    private func awaitReadiness(of target: Member, requiresHealth: Bool) async throws(AdministrationError) {
-        let goal = cluster.committed
-        let deadline = ContinuousClock.now + Self.catchUpTimeMax
-        func obstacle() -> String? {
-            if position(of: target) < goal {
-                return "writes would pause for too long: \(target.id) has not applied its backlog within "
-                    + "\(Self.catchUpTimeMax.components.seconds) s. Try again when `wolfscale status` shows a smaller lag"
-            }
-            guard requiresHealth, let trouble = cluster.reports[target.number]?.content.site?.trouble else {
-                return nil
-            }
-            return "the site of \(target.id) is not ready: \(trouble). `wolfscale status` says what to do"
+    /// This site's condition as the primary that gives up the writes.
+    private var asSource: SiteMove.Source {
+        switch state {
+        case .needsCopy: return .closed
+        case .sourcing(.running, _) where site.problemReason == nil:
+            return site.fencingObstacle.map { .troubled(reason: $0) } ?? .running
+        case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged, .stopped:
+            return site.problemReason.map { .troubled(reason: $0) } ?? .busy(state: state.name)
         }
-        while obstacle() != nil || cluster.last - position(of: target) > 200, ContinuousClock.now < deadline {
-            do { try await Task.sleep(for: .milliseconds(50)) } catch {
-                throw .refused(reason: "the request was cancelled")
-            }
-        }
-        if let reason = obstacle() { throw .refused(reason: reason) }
     }
 
-    private static let catchUpTimeMax = Duration.seconds(10)
-
-    /// The last entry that the member's agent has stored, and its site has applied.
-    private func position(of member: Member) -> LSN {
-        let applied = cluster.reports[member.number]?.content.applied ?? .zero
-        return min(cluster.progress(of: member.number)?.match ?? .zero, applied)
+    /// This site's condition as the target of a takeover while no leader answers.
+    private var asTarget: SiteMove.Target {
+        switch state {
+        case .needsCopy(let reason): .troubled(reason: site.named(reason))
+        case .stopped: .troubled(reason: "its agent is stopping")
+        // A faulted or diverged site can be repaired only under a leader, so it must be allowed to take over.
+        case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged:
+            site.noNodeReason.map { .troubled(reason: $0) } ?? .ready(behind: 0)
+        }
     }
 
     private func targetSite(_ member: Member) -> SiteMove.Target {
@@ -128,8 +160,38 @@ extension GaleraBackend {
         return .ready(behind: cluster.last - position(of: member))
     }
 
-    /// Makes this node the cluster by itself: the other site is lost. What it confirmed and this log has not is lost with it, or will be
-    /// exported there as orphans. It is fenced by the later term when it comes back.
+    /// Writes pause until the target has applied the rest. So a move starts only if the target applies the present backlog
+    /// within seconds. (I9)
+    ///
+    /// - Parameter requiresHealth: Refuses a target with an alarm, such as a filter: its data may differ.
+    private func awaitReadiness(of target: Member, requiresHealth: Bool) async throws(AdministrationError) {
+        let goal = cluster.committed
+        func obstacle() -> String? {
+            if position(of: target) < goal {
+                return "writes would pause for too long: \(target.id) has not applied its backlog within "
+                    + "\(Self.catchUpTimeMax.components.seconds) s. Try again when `wolfscale status` shows a smaller lag"
+            }
+            guard requiresHealth, let trouble = cluster.reports[target.number]?.content.site?.trouble else {
+                return nil
+            }
+            return "the site of \(target.id) is not ready: \(trouble). `wolfscale status` says what to do"
+        }
+        do {
+            try await clock.wait(upTo: Self.catchUpTimeMax, pollingEvery: .milliseconds(50)) {
+                obstacle() == nil && cluster.last - position(of: target) <= Self.backlogGoal
+            }
+        } catch { throw .refused(reason: "the request was cancelled") }
+        if let reason = obstacle() { throw .refused(reason: reason) }
+    }
+
+    /// The last entry that the member's agent has stored, and its site has applied.
+    private func position(of member: Member) -> LSN {
+        let applied = cluster.reports[member.number]?.content.applied ?? .zero
+        return min(cluster.progress(of: member.number)?.match ?? .zero, applied)
+    }
+
+    /// Makes this node the only voter, because the primary site is lost. When that site returns, the newer term fences
+    /// it, and it exports the writes that this log lacks as orphans.
     private func takeOver(from other: String, dryRun: Bool) throws(AdministrationError) -> SwitchoverResult {
         guard let own = cluster.membership[identity.number] else { throw .refused(reason: "this node is not a member") }
         guard cluster.divergedAt == nil else {
@@ -145,14 +207,12 @@ extension GaleraBackend {
             )
         }
         if dryRun {
-            let contact = cluster.sourceSite.flatMap { cluster.lastHeard[$0.number] }.map {
-                clock.now.duration(since: $0)
-            }
+            let contact = cluster.sourceSite.flatMap { cluster.timeSinceContact(with: $0.number) }
             let heard =
                 contact.map { "last heard of \(Int($0 / .seconds(1))) s ago" }
                 ?? "not heard of since this agent started"
-            let trouble = bridge.bridge.state.trouble.map {
-                "\nThis site takes no writes until you fix this (`wolfscale status` has the steps): \(bridge.named($0))"
+            let trouble = state.trouble.map {
+                "\nThis site takes no writes until you fix this (`wolfscale status` has the steps): \(site.named($0))"
             }
             return SwitchoverResult(
                 leaderID: identity.nodeID, term: cluster.term.nextEra,
@@ -162,7 +222,7 @@ extension GaleraBackend {
                     + (needsRepair ? trouble ?? "" : ""))
         }
         let membership = cluster.membership.takenOver(by: own)
-        history.record("switchover", "forced: this node alone is the cluster from now on, after LSN \(cluster.last)")
+        history.record("switchover", "forced: this node is the only voter from now on, after LSN \(cluster.last)")
         logger.critical(
             "this site takes the writes by force: what only the other one has is missing here until you bring it over",
             metadata: ["last": "\(cluster.last)", "committed": "\(cluster.committed)"])
@@ -172,9 +232,9 @@ extension GaleraBackend {
         return SwitchoverResult(leaderID: identity.nodeID, term: cluster.term)
     }
 
-    private var needsRepair: Bool { [.diverged, .faulted].contains(state) }
+    private var needsRepair: Bool { [.diverged, .faulted].contains(state.serving) }
 
-    // MARK: Who votes
+    // MARK: Votes
 
     /// Two voters give no automatic failover, and the loss of either one fences the primary site.
     var voteWarning: String? {
@@ -192,15 +252,16 @@ extension GaleraBackend {
             + "`wolfscale members role \(standby.id) voter`"
     }
 
-    /// Without a witness the other site's agent gets its vote at the last moment, so that its loss never stops the log.
-    package func handOver(to wanted: NodeNumber?) {
+    /// Releases the lease and transfers leadership. Without a witness, the target is lent a vote only at this point, so
+    /// that losing it at any other time never stops the log.
+    func handOver(to wanted: NodeNumber?) {
         guard let target = wanted ?? cluster.succession.nextSite?.number else {
-            bridge.handle(.handOverFailed(reason: "there is no other site"))
+            reconciler.handle(.handOverFailed(reason: "there is no other site"))
             return leadership.transferEnded(.noCandidate)
         }
-        switching = Task {
+        handover.start { [self] in
             do {
-                if bridge.isHandingOver, !bridge.bridge.isAbandoned, let released = bridge.lease.released() {
+                if isHandingOver, !reconciler.machine.isAbandoned, let released = site.membershipReleasingLease() {
                     do { try await consensus.members.change(to: released) } catch {
                         logger.warning(
                             "cannot release the lease, so the next site waits until it expires",
@@ -216,15 +277,15 @@ extension GaleraBackend {
                 }
                 consensus.transferLeadership(to: target)
             } catch {
-                bridge.handle(.handOverFailed(reason: "the other site got no vote: \(error)"))
+                reconciler.handle(.handOverFailed(reason: "the other site got no vote: \(error)"))
                 leadership.transferEnded(.noCandidate)
             }
         }
     }
 
-    /// Takes the other site's vote away again after a switchover, or after one that failed. Called now and then by the leader.
-    func settleVotes() {
-        guard !bridge.isHandingOver, !leadership.isSwitchingOver, cluster.isLeader, cluster.noOpCommitted,
+    /// Demotes the standby site to a learner again once a switchover has finished or failed. Call this periodically.
+    func returnLentVote() {
+        guard !isHandingOver, !leadership.isSwitchingOver, cluster.isLeader, cluster.noOpCommitted,
             cluster.transferTarget == nil,
             var own = cluster.membership[identity.number],
             var other = cluster.membership.voters.first(where: {
@@ -243,7 +304,8 @@ extension GaleraBackend {
 }
 
 extension Membership {
-    /// `own` votes alone. With a witness, the others vote again once they have caught up.
+    /// The membership after a forced takeover: `own` is the only voter. With a witness, the others regain their votes
+    /// once they have caught up.
     func takenOver(by own: Member) -> Membership {
         let hasWitness = members.contains { ($0.promoteTo ?? $0.role) == .witness }
         return Membership(
@@ -256,29 +318,5 @@ extension Membership {
                 member.voteIsLent = nil
                 return member
             })
-    }
-}
-
-extension BridgeDriver {
-    /// As the site that takes the writes.
-    fileprivate var asSource: SiteMove.Source {
-        switch bridge.state {
-        case .needsCopy: return .closed
-        case .sourcing(.running, _) where problem == nil:
-            return site.unreachableMembers.first.map { .troubled(reason: $0) } ?? .running
-        case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged, .stopped:
-            return problem.map { .troubled(reason: $0.reason) } ?? .busy(state: bridge.state.name)
-        }
-    }
-
-    /// As the one that is to take them although nobody leads.
-    fileprivate var asTarget: SiteMove.Target {
-        switch bridge.state {
-        case .needsCopy(let reason): .troubled(reason: named(reason))
-        case .stopped: .troubled(reason: "its agent is stopping")
-        // A faulted or diverged site can be repaired only with a leader, so it must be able to become that itself.
-        case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged:
-            site.choice.id == nil ? .troubled(reason: named(site.choice.reason)) : .ready(behind: 0)
-        }
     }
 }

@@ -1,5 +1,6 @@
 import ClusterCore
 import Foundation
+import Jobs
 import Logging
 import MariaDBWire
 import NIOPosix
@@ -8,27 +9,37 @@ import Platform
 import Probes
 import Replication
 
-/// Finds transactions that an account which ignores `read_only` wrote at the standby site.
-extension BridgeDriver {
+/// Finds transactions that an account which is exempt from `read_only` wrote at the standby site.
+@NodeLoop
+final class StrayWriteDetector: SiteComponent {
+    private let exporter: SiteOrphanExporter
+    /// The last transaction that was written at this site while it was the standby; nil if there is none.
+    private(set) var strayWrite: GTID?
+    private lazy var job = jobs.makeJob("stray write check")
+
+    private static let retryPause = Duration.seconds(10)
+
+    init(_ exporter: SiteOrphanExporter) { self.exporter = exporter }
+
+    var site: GaleraSite { exporter.site }
+
     /// Accepts maintenance such as `ANALYZE TABLE`, which changes no data. Anything else becomes the ``strayWrite``.
     ///
     /// - Parameters:
     ///   - own: the last transaction of this cluster's own domain that the best node holds.
     ///   - logged: the end of the committed log.
-    func checkForStrayWrites(_ own: GTID?, logged: GTIDPosition) {
-        guard case .following(.running) = bridge.state, let own, !logged.covers(own),
+    func check(_ own: GTID?, logged: GTIDPosition) {
+        guard case .following(.running) = site.state, let own, !logged.covers(own),
             !cluster.membership.galeraKnown.position.covers(own)
         else { return strayWrite = nil }
         if strayWrite != nil { return strayWrite = own }
-        guard strayCheck == nil else { return }
-        strayCheck = Task {
-            defer { strayCheck = nil }
+        job.startIfDue { [self] in
             do {
                 if try await acceptMaintenance(in: own.domain) { return }
             } catch { logger.warning("cannot check what was written at this site", metadata: ["error": "\(error)"]) }
-            guard case .following(.running) = bridge.state else { return }
+            guard case .following(.running) = site.state else { return }
             strayWrite = own
-            delegate?.bridgeRecorded(
+            history.record(
                 "stray", "transaction \(own) was written at this site, but only the other site takes writes")
         }
     }
@@ -36,13 +47,13 @@ extension BridgeDriver {
     /// - Returns: false if one of the site's own transactions may have changed data.
     private func acceptMaintenance(in domain: UInt32) async throws -> Bool {
         guard let endpoint = site.chosen else { throw ControlError.wrongState("no node of this site is usable") }
-        let seen = try await observe(endpoint, inSync: true)
-        var start = GTIDPosition(seen.binlogState.position.gtids.filter { $0.domain != domain })
-        if let known = try await position(through: cluster.committed)[domain] { start.advance(to: known) }
-        guard need(after: start).missing(whenLogsBeginAfter: seen.binlogStart) == nil else { return false }
-        let draft = OrphanFolder(directory: "\(settings.orphanDirectory)/.draft-\(UUID().uuidString)")
+        let seen = try await site.observe(endpoint, inSync: true)
+        var start = seen.binlogState.position.excluding(domain)
+        if let known = try await site.position(through: cluster.committed)[domain] { start.advance(to: known) }
+        guard site.need(after: start).missing(whenLogsBeginAfter: seen.binlogStart) == nil else { return false }
+        let draft = exporter.makeDraft()
         defer { try? FileManager.default.removeItem(atPath: draft.directory) }
-        try await read(endpoint, seen, after: start, to: draft)
+        try await exporter.read(endpoint, seen, after: start, to: draft)
         let changesData = try await threads.runIfActive {
             let reader = OrphanFileReader(draft.binlogs, shared: GTIDState())
             while let events = try reader.next() {
@@ -52,14 +63,14 @@ extension BridgeDriver {
             }
             return false
         }
-        guard !changesData, case .following(.running) = bridge.state else { return false }
+        guard !changesData, case .following(.running) = site.state else { return false }
         do {
-            try await delegate?.accept(through: seen.binlogState)
+            try await exporter.accept(through: seen.binlogState)
             logger.notice("this site has logged maintenance such as ANALYZE TABLE or FLUSH; no row has changed")
         } catch {
             // The link may be down. A later poll repeats the check.
             logger.debug("cannot record maintenance at the primary site", metadata: ["error": "\(error)"])
-            try await Task.sleep(for: .seconds(10))
+            try await clock.sleep(for: Self.retryPause)
         }
         return true
     }

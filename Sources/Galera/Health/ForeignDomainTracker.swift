@@ -3,20 +3,16 @@ import Probes
 
 /// Finds transactions that a whole Galera cluster has committed in a GTID domain that the bridge does not ship: those of
 /// a replica channel from a third server. They are fine as long as the other site gets them too.
-package struct ForeignDomains {
-    /// What another site reports.
-    package struct Site {
-        /// One position for each node.
+struct ForeignDomainTracker {
+    /// The GTID positions that another site reports.
+    struct SitePositions {
+        /// The GTID position of each node of the site.
         var held: [GTIDPosition]
-        /// What its nodes got from a replica channel or a copy; nil for an earlier release.
+        /// The combined `gtid_slave_pos` of the site's nodes; nil if its agent's release does not report it.
         var replicated: GTIDPosition?
 
-        package init(held: [GTIDPosition], replicated: GTIDPosition?) {
-            self.held = held
-            self.replicated = replicated
-        }
-
-        /// How far it is in the history that `gtid` belongs to. Its binlogs may have the same domain from an unrelated one.
+        /// The site's last transaction in the history of `gtid`. Its binlogs may use the same domain for an unrelated
+        /// history.
         fileprivate func progress(towards gtid: GTID) -> GTID? {
             if held.contains(where: { $0[gtid.domain] == gtid }) { return gtid }
             return (replicated ?? GTIDPosition(held.flatMap(\.gtids)))[gtid.domain]
@@ -29,7 +25,8 @@ package struct ForeignDomains {
     /// How far the other site may lag if it replicates from the same server itself.
     static let lagMax = Duration.seconds(10)
 
-    /// How far all of `nodes` are in the domains that belong neither to a cluster of the bridge nor to a single node.
+    /// The position that all `nodes` have reached in the domains that belong neither to a bridged cluster nor to one
+    /// node.
     static func held(by nodes: [GaleraObservation], clusters: Set<UInt32>) -> GTIDPosition {
         let local = Set(nodes.map(\.localDomain))
         let positions = nodes.map(\.binlogPosition)
@@ -45,8 +42,8 @@ package struct ForeignDomains {
             })
     }
 
-    /// How far all of `sites` are in the domains of `held`.
-    static func shared(_ held: GTIDPosition, with sites: [Site]) -> GTIDPosition {
+    /// The position that all `sites` have reached in the GTID domains of `held`.
+    static func shared(_ held: GTIDPosition, with sites: [SitePositions]) -> GTIDPosition {
         GTIDPosition(
             held.gtids.compactMap { gtid in
                 let reached = sites.compactMap { $0.progress(towards: gtid) }
@@ -68,5 +65,36 @@ package struct ForeignDomains {
             awaited[gtid.domain] = entry
             return otherSite[gtid.domain] == nil || now.duration(since: entry.since) >= Self.lagMax
         }
+    }
+}
+
+/// Warns of transactions that only one Galera node has: RSU schema changes, and writes to non-InnoDB tables. The bridge
+/// does not ship them, so they must be repeated at both sites.
+enum NodeLocalTransactions {
+    /// - Parameters:
+    ///   - clusters: The domains of the bridge's clusters.
+    ///   - otherSite: What the nodes of the other site hold; empty when that is not known.
+    static func warnings(
+        _ nodes: [(name: String, held: GTIDPosition)], clusters: Set<UInt32>, otherSite: [GTIDPosition]
+    ) -> [String] {
+        let found = nodes.map { node in
+            (node.name, own(node.held, among: nodes.map(\.held), clusters))
+        }.filter { !$0.1.isEmpty }
+        guard !found.isEmpty else { return [] }
+        let list = found.map { "\($0.0) (through \($0.1.map(\.description).joined(separator: ", ")))" }.joined(
+            separator: ", ")
+        // The other site may have a single node, so its domains are compared with this site's nodes too.
+        let isDoneThere = otherSite.contains { !own($0, among: otherSite + nodes.map(\.held), clusters).isEmpty }
+        return [
+            "the bridge does not carry what a Galera node writes for itself: schema changes with RSU, and tables outside InnoDB. "
+                + "There is some on \(list). "
+                + (isDoneThere
+                    ? "The other site has some, too: make sure that all nodes of both sites have the same schema"
+                    : "If it was a schema change, make it on every node of both sites")
+        ]
+    }
+
+    private static func own(_ held: GTIDPosition, among all: [GTIDPosition], _ clusters: Set<UInt32>) -> [GTID] {
+        held.gtids.filter { gtid in !clusters.contains(gtid.domain) && all.contains { $0[gtid.domain] == nil } }
     }
 }

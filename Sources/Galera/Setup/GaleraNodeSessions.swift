@@ -4,17 +4,17 @@ import Probes
 import WANLink
 
 extension GaleraMember {
-    /// Where the agent can log in to this member; nil if the cluster does not say.
+    /// The address at which the agent can log in to this Galera member; nil if it reports no usable one.
     ///
-    /// - Parameter informant: The node that listed it.
-    func sqlAddress(listedBy informant: PeerAddress) -> PeerAddress? {
+    /// - Parameter reporter: The node that listed the member.
+    func sqlAddress(listedBy reporter: PeerAddress) -> PeerAddress? {
         guard address != "AUTO", !isArbitrator,
             var found = PeerAddress(address) ?? PeerAddress(address + ":0"), !found.isWildcard
         else { return nil }
         // Some releases report no port, or port 0.
-        if found.port == 0 { found.port = informant.port }
+        if found.port == 0 { found.port = reporter.port }
         // Another host's loopback address would lead to a server on this one.
-        return found.isLoopback && !informant.isLoopback ? nil : found
+        return found.isLoopback && !reporter.isLoopback ? nil : found
     }
 
     /// Why the agent cannot fence this member, and what to do.
@@ -30,22 +30,30 @@ extension GaleraMember {
 }
 
 /// A session with every node of a Galera cluster, found from a few known addresses. Blocks.
-struct NodeSurvey {
-    struct Node {
+struct GaleraNodeSessions {
+    struct ConnectedNode {
         var address: PeerAddress
         var login: SQLConfiguration
         var session: SQLSession
         /// `wsrep_gcomm_uuid`; empty on a server without Galera.
         var id: String
+        /// The values of ``GaleraSetting/variables``; empty until ``readingSettings()``.
+        var settings: [String: String] = [:]
         var name: String { address.description }
+
+        func readingSettings() throws(SQLError) -> ConnectedNode {
+            var node = self
+            node.settings = try DatabaseProbe.variables(session, GaleraSetting.variables)
+            return node
+        }
     }
 
-    private(set) var nodes: [Node] = []
+    private(set) var nodes: [ConnectedNode] = []
     /// The known addresses at which no login succeeded.
     private(set) var failures: [(address: PeerAddress, error: SQLError)] = []
     /// A sentence for each member of the cluster that is not among ``nodes``.
     private(set) var unreachableMembers: [String] = []
-    /// Including arbitrators.
+    /// The size of the Galera cluster, including arbitrators.
     private(set) var memberCount = 0
 
     init(from known: [PeerAddress], login: SQLLogin, initStatements: [String] = []) {
@@ -53,10 +61,10 @@ struct NodeSurvey {
             do { try connect(address, login, initStatements) } catch { failures.append((address, error)) }
         }
         let listings = nodes.lazy.compactMap { node in (try? GaleraProbe.members(node.session)).map { (node, $0) } }
-        guard let (informant, members) = listings.first else { return }
+        guard let (reporter, members) = listings.first else { return }
         memberCount = members.count
         for member in members where !member.isArbitrator && !nodes.contains(where: { $0.id == member.id }) {
-            guard let address = member.sqlAddress(listedBy: informant.address) else {
+            guard let address = member.sqlAddress(listedBy: reporter.address) else {
                 unreachableMembers.append(member.unreachableText(failure: nil))
                 continue
             }
@@ -71,7 +79,7 @@ struct NodeSurvey {
     private mutating func connect(
         _ address: PeerAddress, _ login: SQLLogin, _ initStatements: [String], expecting expected: String? = nil
     ) throws(SQLError) {
-        let login = login.configuration(host: address.host, port: address.port, initStatements: initStatements)
+        let login = login.configuration(at: address, initStatements: initStatements)
         let session = try SQLSession(login)
         let id = try session.query("SHOW GLOBAL STATUS LIKE 'wsrep_gcomm_uuid'").rows.first?[1] ?? ""
         guard expected == nil || id == expected else {
@@ -80,6 +88,6 @@ struct NodeSurvey {
         }
         // Two addresses may lead to one node.
         if !id.isEmpty, nodes.contains(where: { $0.id == id }) { return session.close() }
-        nodes.append(Node(address: address, login: login, session: session, id: id))
+        nodes.append(ConnectedNode(address: address, login: login, session: session, id: id))
     }
 }

@@ -1,43 +1,43 @@
 import ClusterCore
 import Probes
 
-/// Why a site of a bridge does not do its part: applications can't write there, or what they write does not cross the bridge.
-package struct SiteProblem: Sendable, Equatable {
-    package var reason: String
-    /// What the agent does about it.
-    package var action: String?
-    /// What a person can do.
-    package var advice: String?
+/// Why a site of a bridge is unhealthy: applications cannot write there, or their writes do not cross the bridge.
+struct SiteProblem: Sendable, Equatable {
+    var reason: String
+    /// What the agent is doing about the problem.
+    var action: String?
+    /// What an administrator can do about the problem.
+    var advice: String?
     /// The site works, but some writes do not cross the bridge. Load balancers must keep using it.
-    package var isAlarm = false
-    /// It may end soon, as a long statement does. Load balancers keep using the site meanwhile.
+    var isAlarm = false
+    /// The problem may end soon, as with a long statement. Load balancers keep using the site meanwhile.
     var isBrief = false
 
-    /// What is known of the site at one moment.
-    struct View: Sendable, Equatable {
+    /// The facts about a site from which its problem is diagnosed.
+    struct SiteSnapshot {
         var state: BridgeState
-        /// Whether it is the site that takes the writes.
+        /// Whether this is the primary site.
         var isSource: Bool
         /// Why no Galera node can be used; nil when one can.
-        var noNode: String?
-        /// Nodes run, and none is in a primary component.
-        var hasNoComponent = false
+        var noNodeReason: String?
+        /// Whether some nodes run outside a primary component.
+        var hasNonPrimaryNode = false
         /// Whether some node takes writes.
         var isWritable = true
-        /// What stands still although there is something to do.
-        var standstill: Standstill?
+        /// The stage of replication that makes no progress although it has work.
+        var stall: ReplicationStall?
         /// The `node.id` of the other site's agent.
         var other: String
-        /// With one, the writes move by themselves.
+        /// Whether the bridge has a witness, which makes failover automatic.
         var hasWitness = false
-        var awaitedLease: AwaitedLease?
-        /// Why the last step towards a running site failed.
+        var awaitedLease: (site: String, seconds: Int)?
+        /// Why the state machine's last action failed.
         var lastFailure: String?
         /// Nodes that form a cluster with another UUID.
         var otherCluster: [String] = []
         /// Nodes whose binary log turned itself off.
         var quarantined: [String] = []
-        var filters: [Filter] = []
+        var filters: [(node: String, setting: ReplicationFilter)] = []
         /// The last transaction of each GTID domain that the other site does not get.
         var unshipped: [GTID] = []
         /// The last transaction that was written at this site while it was the standby.
@@ -46,17 +46,7 @@ package struct SiteProblem: Sendable, Equatable {
         var hasCorrections = false
     }
 
-    struct AwaitedLease: Sendable, Equatable {
-        var site: String
-        var seconds: Int
-    }
-
-    struct Filter: Sendable, Equatable {
-        var node: String
-        var setting: ReplicationFilter
-    }
-
-    enum Standstill: Sendable, Equatable {
+    enum ReplicationStall: Sendable, Equatable {
         /// Nothing arrives from the node's binary log.
         case capture
         /// The log is full, so the agent reads no more.
@@ -66,28 +56,28 @@ package struct SiteProblem: Sendable, Equatable {
         /// The channel was restarted, and has applied nothing since.
         case restarting(reason: String)
         /// The channel runs and has applied nothing for a few seconds.
-        case pausing
+        case applierPaused
         /// The channel runs and has applied nothing for a minute.
-        case applying
+        case applierStalled
     }
 
-    /// - Returns: nil while the site does its part, or is just about to.
-    static func find(_ view: View) -> SiteProblem? {
+    /// - Returns: Nil while the site is healthy.
+    static func find(_ view: SiteSnapshot) -> SiteProblem? {
         let retry = "trying again"
-        if view.noNode != nil, !view.otherCluster.isEmpty {
+        if view.noNodeReason != nil, !view.otherCluster.isEmpty {
             return SiteProblem(
                 reason:
                     "the Galera cluster has a new UUID, as after a bootstrap without grastate.dat, so nothing crosses the bridge",
                 advice: "run `wolfscale bridge retry` there; it discards no writes")
         }
-        if let noNode = view.noNode { return lostDatabases(noNode, view) }
+        if let noNodeReason = view.noNodeReason { return lostDatabases(noNodeReason, view) }
         switch view.state {
         case .sourcing(.running, _):
-            if let standstill = view.standstill { return standsStill(standstill, view) }
+            if let stall = view.stall { return stalled(stall, view) }
             return view.isWritable
                 ? alarm(view)
-                : SiteProblem(reason: "all Galera nodes of this site are read-only", action: "opening them")
-        case .following(.running): return view.standstill.flatMap { standsStill($0, view) } ?? alarm(view)
+                : SiteProblem(reason: "all Galera nodes of this site are read-only", action: "making them writable")
+        case .following(.running): return view.stall.flatMap { stalled($0, view) } ?? alarm(view)
         case .sourcing(.searching(let reason), _):
             return SiteProblem(
                 reason: "what is written at this site does not reach \(view.other): \(reason)", action: retry)
@@ -131,8 +121,8 @@ package struct SiteProblem: Sendable, Equatable {
         }
     }
 
-    /// Writes that the cluster commits, and that do not reach the other site.
-    private static func alarm(_ view: View) -> SiteProblem? {
+    /// Finds a cause for which committed writes do not reach the other site although replication runs.
+    private static func alarm(_ view: SiteSnapshot) -> SiteProblem? {
         let reload = "`wolfscale bridge reload` at the standby site"
         if !view.otherCluster.isEmpty {
             return SiteProblem(
@@ -172,12 +162,13 @@ package struct SiteProblem: Sendable, Equatable {
             isAlarm: true)
     }
 
-    private static func quarantineReason(_ view: View) -> String {
+    private static func quarantineReason(_ view: SiteSnapshot) -> String {
         "the binary log of \(view.quarantined.joined(separator: ", ")) turned itself off, so its last writes may have "
             + "reached no other node"
     }
 
-    /// "a1 and a2 are unreachable; a3 is mismatched: …". Why a node is unreachable mostly says so once more.
+    /// Lists unusable nodes, as in "a1 and a2 are unreachable; a3 is mismatched: …". Connection errors add little, and
+    /// are omitted.
     static func list(_ nodes: [(name: String, assessment: EndpointAssessment)]) -> String {
         let reasons = nodes.filter { $0.assessment.verdict != .unreachable }.map {
             "\($0.name) is \($0.assessment.verdict.rawValue): \($0.assessment.reason)"
@@ -188,23 +179,25 @@ package struct SiteProblem: Sendable, Equatable {
         return (["\(names) unreachable"] + reasons).joined(separator: "; ")
     }
 
-    private static func lostDatabases(_ noNode: String, _ view: View) -> SiteProblem {
-        let noNode = view.quarantined.isEmpty ? noNode : "\(noNode); \(quarantineReason(view))"
+    private static func lostDatabases(_ noNodeReason: String, _ view: SiteSnapshot) -> SiteProblem {
+        let noNodeReason = view.quarantined.isEmpty ? noNodeReason : "\(noNodeReason); \(quarantineReason(view))"
         let repair =
-            if view.hasNoComponent {
+            if view.hasNonPrimaryNode {
                 "start the nodes that are missing. If they are lost, run `SET GLOBAL wsrep_provider_options = 'pc.bootstrap=YES'` on the "
-                    + "node that has come furthest"
+                    + "node that is furthest ahead"
             } else if !view.quarantined.isEmpty {
                 "fix the cause (see the error log), restart MariaDB on the nodes, and run `wolfscale bridge retry` at that site. "
                     + "Then run `wolfscale verify`, and if the sites differ, `wolfscale bridge reload` at the standby site"
             } else {
-                "start MariaDB on the nodes. If all were down, begin with `galera_new_cluster` on the one that has come furthest"
+                "start MariaDB on the nodes. If all were down, begin with `galera_new_cluster` on the one that is furthest ahead"
             }
         guard view.isSource else {
             return SiteProblem(
-                reason: "nothing arrives at this site, because no Galera node can be used: \(noNode)", advice: repair)
+                reason: "nothing arrives at this site, because no Galera node can be used: \(noNodeReason)",
+                advice: repair)
         }
-        let reason = "applications cannot write, because no Galera node of the primary site can be used: \(noNode)"
+        let reason =
+            "applications cannot write, because no Galera node of the primary site can be used: \(noNodeReason)"
         if view.hasWitness {
             return SiteProblem(reason: reason, action: "handing over to \(view.other)", advice: repair)
         }
@@ -214,8 +207,8 @@ package struct SiteProblem: Sendable, Equatable {
                 + ". To let the other site take the writes, run `wolfscale switchover --force` on \(view.other)")
     }
 
-    private static func standsStill(_ standstill: Standstill, _ view: View) -> SiteProblem {
-        switch standstill {
+    private static func stalled(_ stall: ReplicationStall, _ view: SiteSnapshot) -> SiteProblem {
+        switch stall {
         case .capture:
             SiteProblem(
                 reason:
@@ -226,7 +219,7 @@ package struct SiteProblem: Sendable, Equatable {
                 reason: "the log is full, so what is written at this site waits in the binary logs of its nodes",
                 action: "waiting until \(view.other) has caught up",
                 advice:
-                    "restore the line to \(view.other), or start its agent; wal.max_size_mb says how much the log may hold"
+                    "restore the link to \(view.other), or start its agent; wal.max_size_mb says how much the log may hold"
             )
         case .fetching(let reason):
             SiteProblem(
@@ -236,26 +229,26 @@ package struct SiteProblem: Sendable, Equatable {
             SiteProblem(
                 reason: "the replica channel has applied nothing since it stopped: \(reason)", action: "restarting it",
                 advice: "read the node's error log")
-        case .pausing:
+        case .applierPaused:
             SiteProblem(
                 reason: "this site has applied nothing for several seconds, although the log has more",
                 action: "waiting for the applier", isBrief: true)
-        case .applying:
+        case .applierStalled:
             SiteProblem(
                 reason: "this site has applied nothing for over a minute, although the log has more",
-                action: "waiting for the transaction under way",
+                action: "waiting for the transaction in progress",
                 advice: "look for a lock or a long statement by SHOW PROCESSLIST on the node")
         }
     }
 }
 
-/// Tells standing still from being slow: something is to be done, and nothing moves.
-struct StandstillClock {
-    private var since: (progress: String, at: ContinuousClock.Instant)?
+/// Measures how long pending work has made no progress, to distinguish a stall from slowness.
+struct StallTimer {
+    private var since: (progress: String, at: ClusterCore.Instant)?
 
-    /// - Parameter progress: Any text that changes when something moves; nil when nothing is to be done.
-    /// - Returns: for how long nothing has moved.
-    mutating func look(_ progress: String?, now: ContinuousClock.Instant) -> Duration {
+    /// - Parameter progress: Any text that changes with each step of progress; nil when no work is pending.
+    /// - Returns: The time since `progress` last changed.
+    mutating func observe(_ progress: String?, now: ClusterCore.Instant) -> Duration {
         guard let progress else {
             since = nil
             return .zero

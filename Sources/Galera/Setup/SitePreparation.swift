@@ -6,15 +6,15 @@ import Platform
 import Probes
 import WANLink
 
-/// Makes a running Galera cluster ready for a bridge, as far as that needs no restart. May be repeated.
+/// Prepares a running Galera cluster for a bridge, as far as that needs no restart. It is safe to repeat.
 ///
-/// The account is made on each node by itself and outside the binlogs, so that the other site never gets it.
+/// The agent's account is created on each node separately and is not logged, so that it never reaches the other site.
 package struct SitePreparation {
-    package let configuration: Configuration
-    package let administrator: SQLLogin
-    /// A number of its own for each of the two clusters.
-    package let number: UInt32
-    package let say: (String) -> Void
+    private let configuration: Configuration
+    private let administrator: SQLLogin
+    /// The site's unique number, which becomes its GTID domain unless it has one.
+    private let number: UInt32
+    private let say: (String) -> Void
 
     package init(configuration: Configuration, administrator: SQLLogin, number: UInt32, say: @escaping (String) -> Void)
     {
@@ -24,22 +24,17 @@ package struct SitePreparation {
         self.say = say
     }
 
-    package struct Outcome {
-        /// For the option files of all nodes.
+    package struct RemainingSetup {
+        /// The text to put into the option file of every node.
         package var optionFile: String
-        /// Nodes that must be restarted with it.
+        /// The nodes that need a restart with the new option file.
         package var restarts: [String]
     }
 
-    private struct Node {
-        var name: String
-        var login: SQLConfiguration
-        var session: SQLSession
-        var settings: [String: String]
-    }
+    private typealias ConnectedNode = GaleraNodeSessions.ConnectedNode
 
-    package func run() throws -> Outcome {
-        let agent = try BridgeAssembly.login(configuration)
+    package func run() throws -> RemainingSetup {
+        let agent = try SQLLogin(agentOf: configuration)
         guard let password = agent.password, !password.isEmpty else {
             throw CommandFailure("database.password_file is not set; the agent's account needs a password")
         }
@@ -54,24 +49,20 @@ package struct SitePreparation {
             try makeAccount(agent.user, password, hosts: hosts, node)
             try set(index, node, domain: domain, serverID: serverID)
         }
-        // Only a session that writes counts; the agent closes the site that is fed.
+        // Aligning the GTIDs takes a write, so a standby site, which the agent has fenced, is skipped.
         let isWritable = try nodes[0].session.query("SELECT \(SQLSession.isReadOnly)").scalar == "0"
         if isWritable { try align(nodes[0], domain: domain) }
         let restarts = nodes.filter { node in
-            GaleraSetting.lacking(node.settings).contains { !$0.isDynamic }
+            GaleraSetting.unmet(node.settings).contains { !$0.isDynamic }
         }.map(\.name)
         // No agent runs yet that could make the restarted nodes writable again.
         let fencing = restarts.isEmpty || !isWritable ? Self.readOnlyOption : Self.readOnlyReminder
-        return Outcome(optionFile: optionFile(nodes, domain: domain, serverID: serverID) + fencing, restarts: restarts)
+        return RemainingSetup(
+            optionFile: optionFile(nodes, domain: domain, serverID: serverID) + fencing, restarts: restarts)
     }
 
-    private static let names =
-        GaleraSetting.all.map(\.name) + [
-            "server_id", "gtid_domain_id", "wsrep_gtid_domain_id", "log_bin_basename", "datadir",
-        ]
-
-    private func connect() throws -> [Node] {
-        let survey = NodeSurvey(from: configuration.galeraAddresses, login: administrator)
+    private func connect() throws -> [ConnectedNode] {
+        let survey = GaleraNodeSessions(from: configuration.galeraAddresses, login: administrator)
         if let (address, error) = survey.failures.first {
             throw CommandFailure(
                 """
@@ -83,31 +74,24 @@ package struct SitePreparation {
                 """)
         }
         if let member = survey.unreachableMembers.first { throw CommandFailure(member) }
-        return try survey.nodes.map {
-            Node(
-                name: $0.name, login: $0.login, session: $0.session,
-                settings: try DatabaseProbe.variables($0.session, Self.names))
-        }
+        return try survey.nodes.map { try $0.readingSettings() }
     }
 
-    private func refuseFilters(_ nodes: [Node]) throws {
-        // This command sets wsrep_gtid_mode itself.
-        let found = try nodes.flatMap { node in
-            try ReplicationFilter.read(node.session).filter { $0.name != "wsrep_gtid_mode" }
-                .map { "\(node.name): \($0.effect); \($0.remedy)" }
-        }
+    private func refuseFilters(_ nodes: [ConnectedNode]) throws {
+        let found = try nodes.flatMap { try GaleraChecks.filters(on: $0.name, $0.session) }
         guard found.isEmpty else {
             throw CommandFailure((found + ["Then run this command again"]).joined(separator: "\n"))
         }
     }
 
-    private func checkCluster(_ nodes: [Node]) throws {
+    private func checkCluster(_ nodes: [ConnectedNode]) throws {
         var clusters: Set<String> = []
         for node in nodes {
             let status = try node.session.query("SHOW GLOBAL STATUS LIKE 'wsrep_cluster_%'").rows
             func value(_ name: String) -> String { status.first { $0[0] == name }.flatMap { $0[1] } ?? "" }
             guard value("wsrep_cluster_status") == "Primary" else {
-                throw CommandFailure("\(node.name) is not in a Galera cluster that works; start the cluster first")
+                throw CommandFailure(
+                    "\(node.name) is not in the primary component of a Galera cluster; start the cluster first")
             }
             clusters.insert(value("wsrep_cluster_state_uuid"))
         }
@@ -116,8 +100,8 @@ package struct SitePreparation {
         }
     }
 
-    /// One that a cluster has already stays: its binlogs are full of it.
-    private func domain(_ nodes: [Node]) throws(CommandFailure) -> UInt32 {
+    /// Chooses the cluster's GTID domain. An existing one is kept, because the binlogs already use it.
+    private func domain(_ nodes: [ConnectedNode]) throws(CommandFailure) -> UInt32 {
         let present = Set(nodes.compactMap { $0.settings["wsrep_gtid_domain_id"].flatMap { UInt32($0) } })
             .subtracting([0])
         guard present.count <= 1 else {
@@ -131,17 +115,19 @@ package struct SitePreparation {
 
     /// The addresses by which the nodes see this host. A state transfer copies one node's accounts to another, so each node
     /// gets all of them.
-    private func agentHosts(_ nodes: [Node]) throws -> [String] {
+    private func agentHosts(_ nodes: [ConnectedNode]) throws -> [String] {
         let hosts = try nodes.compactMap { try $0.session.query("SELECT SUBSTRING_INDEX(USER(), '@', -1)").scalar }
         return Set(hosts).sorted()
     }
 
-    private func makeAccount(_ user: String, _ password: String, hosts: [String], _ node: Node) throws(SQLError) {
+    private func makeAccount(_ user: String, _ password: String, hosts: [String], _ node: ConnectedNode)
+        throws(SQLError)
+    {
         var login = node.login
         (login.user, login.password) = (user, password)
         if try isLimitedAndComplete(login) { return }
-        // A session of its own. On MariaDB 11.8, one that switches wsrep_on back on can send write sets that the other nodes
-        // cannot read, and they leave the cluster.
+        // The account is created in a separate session. On MariaDB 11.8, a session that turns wsrep_on back on can send
+        // write sets that the other nodes cannot read, and they leave the cluster.
         let session = try SQLSession(node.login)
         defer { session.close() }
         let secret = try session.escape(password)
@@ -156,7 +142,7 @@ package struct SitePreparation {
         let unlimited = try session.query(
             "SELECT 1 FROM mysql.global_priv WHERE User = '\(try session.escape(user))' AND Host = '%'")
         guard unlimited.scalar != nil else { return }
-        // Views, routines and other programs may depend on it.
+        // The account for any host is not dropped, because views, routines and other programs may depend on it.
         say(
             "\(node.name): the agent no longer needs \(user)@'%'. Unless something else uses it, run there: "
                 + "SET SESSION wsrep_on = OFF, sql_log_bin = 0; DROP USER \(SQLSession.quoted(user))@'%'")
@@ -167,11 +153,11 @@ package struct SitePreparation {
         guard let session = try? SQLSession(login) else { return false }
         defer { session.close() }
         let isLimited = try session.query("SELECT CURRENT_USER()").scalar?.hasSuffix("@%") == false
-        return isLimited ? try GaleraChecks.mayDoEverything(session) : false
+        return isLimited ? try GaleraChecks.hasAllPrivileges(session) : false
     }
 
-    private func set(_ index: Int, _ node: Node, domain: UInt32, serverID: String) throws(SQLError) {
-        var wanted = GaleraSetting.lacking(node.settings).filter { $0.isDynamic && $0.isNeeded }
+    private func set(_ index: Int, _ node: ConnectedNode, domain: UInt32, serverID: String) throws(SQLError) {
+        var wanted = GaleraSetting.unmet(node.settings).filter { $0.isDynamic && $0.isRequired }
             .map { ($0.name, $0.value) }
         func want(_ name: String, _ value: String) {
             if node.settings[name] != value { wanted.insert((name, value), at: 0) }
@@ -184,29 +170,30 @@ package struct SitePreparation {
         say("\(node.name): set " + wanted.map { "\($0.0)=\($0.1)" }.joined(separator: ", "))
     }
 
-    /// One that all nodes have stays. Number 1 is the default, which the other cluster may have as well.
-    private func serverID(_ nodes: [Node], _ domain: UInt32) -> String {
+    /// Chooses the site's `server_id`. One that all nodes share is kept, unless it is the default of 1, which the other
+    /// cluster may have too.
+    private func serverID(_ nodes: [ConnectedNode], _ domain: UInt32) -> String {
         let present = Set(nodes.compactMap { $0.settings["server_id"] })
         if present.count == 1, let common = present.first, common != "1" { return common }
         return "\(domain &* 100 &+ 1)"
     }
 
-    /// From here on, all nodes count transactions alike: a row takes its number along.
-    private func align(_ node: Node, domain: UInt32) throws(SQLError) {
+    /// Aligns the GTID sequence numbers of all nodes with a row write, whose number Galera replicates.
+    private func align(_ node: ConnectedNode, domain: UInt32) throws(SQLError) {
         let state = try node.session.query("SELECT @@gtid_binlog_state").scalar.flatMap { GTIDState($0) }
         let last = state?.position[domain]?.sequence ?? 0
         try node.session.query(SiteMarks.definition)
-        try node.session.query("SET SESSION wsrep_gtid_seq_no = \(last + Self.room)")
+        try node.session.query("SET SESSION wsrep_gtid_seq_no = \(last + Self.sequenceGap)")
         try SiteMarks.write(node.session)
     }
 
-    /// More than nodes that counted by themselves can be apart.
-    private static let room: UInt64 = 1_000_000
+    /// How far the GTID sequence jumps: further than unaligned nodes can have drifted apart.
+    private static let sequenceGap: UInt64 = 1_000_000
 
     // MARK: The option file
 
-    /// Logs that there are go on under their name.
-    private func logName(_ nodes: [Node]) -> String {
+    /// The value for `log_bin`. Existing binary logs keep their base name.
+    private func logName(_ nodes: [ConnectedNode]) -> String {
         let names = nodes.compactMap { node -> String? in
             guard let name = node.settings["log_bin_basename"], !name.isEmpty else { return nil }
             let folder = node.settings["datadir"] ?? ""
@@ -215,7 +202,7 @@ package struct SitePreparation {
         return names.first ?? "binlog"
     }
 
-    private func optionFile(_ nodes: [Node], domain: UInt32, serverID: String) -> String {
+    private func optionFile(_ nodes: [ConnectedNode], domain: UInt32, serverID: String) -> String {
         """
         # /etc/mysql/mariadb.conf.d/99-wolfscale.cnf, the same on all nodes of this site
         [mariadb]
@@ -244,15 +231,16 @@ package struct SitePreparation {
         """
 }
 
-/// Where an agent writes when it needs a transaction of its own. The other site applies these whatever its table holds.
-package enum SiteMarks {
+/// The table in which the agent writes when it needs a marker transaction. The other site can apply a marker whatever
+/// its own copy of the table holds.
+enum SiteMarks {
     private static let table = "mysql.wolfscale_marks"
     /// `IF NOT EXISTS` would not be logged where the table exists, and the other site may lack it.
-    package static let definition =
+    static let definition =
         "CREATE OR REPLACE TABLE \(table) (id TINYINT PRIMARY KEY, mark CHAR(36)) ENGINE=InnoDB"
 
     /// Commits a transaction that leaves the table as it was.
-    package static func write(_ session: SQLSession) throws(SQLError) {
+    static func write(_ session: SQLSession) throws(SQLError) {
         try session.query("START TRANSACTION")
         do throws(SQLError) {
             try session.query("INSERT INTO \(table) VALUES (127, UUID())")

@@ -1,0 +1,63 @@
+import ClusterCore
+import Jobs
+import Logging
+import MariaDBClient
+import Platform
+import Probes
+import Reconciler
+import Replication
+
+/// Keeps each scheduled event running on one node of the primary site, and records the events for the next primary.
+@NodeLoop
+final class ScheduledEventKeeper: SiteComponent {
+    let site: GaleraSite
+    /// Why some events that should run here do not.
+    private(set) var warnings: [String] = []
+    private lazy var job = jobs.makeJob("reading the scheduled events", backoff: .fixed(Self.interval))
+    private var eventsToEnable: Set<String> = []
+    private var attempts = 0
+
+    private static let interval = Duration.seconds(5)
+    private static let attemptsMax = 5
+
+    init(_ site: GaleraSite) { self.site = site }
+
+    func reconcile() {
+        guard case .sourcing(.running(let id), _) = site.state else { return job.reset() }
+        job.startIfDue { try await self.updateEvents(runningAt: id) }
+    }
+
+    private func updateEvents(runningAt id: EndpointID) async throws {
+        let writable = site.endpoints.filter(\.isWritable)
+        // Just after a promotion, no probe has seen a writable node yet, so the next check is not delayed.
+        if !writable.isEmpty { job.postpone(by: Self.interval) }
+        var nodes: [SiteEvents.Node] = []
+        for endpoint in writable {
+            let rows = try await endpoint.control.query("SELECT CONCAT(db, '.', name), status FROM mysql.event").rows
+            // The node is queried again, because it may have been made writable or fenced since the last probe.
+            let state = try await endpoint.control.query("SELECT @@GLOBAL.event_scheduler, \(SQLSession.isReadOnly)")
+                .rows
+                .first
+            guard let state, state[1] == "0" else { return }
+            let pairs = rows.compactMap { row in row[0].flatMap { name in row[1].map { (name, $0) } } }
+            nodes.append(
+                SiteEvents.Node(
+                    runs: state[0] == "ON",
+                    statuses: Dictionary(pairs) { first, _ in first }))
+        }
+        let isComplete = writable.count == site.endpoints.count
+        guard let plan = SiteEvents.plan(nodes, isComplete: isComplete, known: site.events) else { return }
+        site.events = plan.events
+        if plan.toEnable != eventsToEnable { (eventsToEnable, attempts) = (plan.toEnable, 0) }
+        // Each ALTER EVENT is a replicated transaction, so the attempts are limited.
+        guard !plan.toEnable.isEmpty, attempts < Self.attemptsMax,
+            case .sourcing(.running(id), _) = site.state
+        else { return }
+        attempts += 1
+        let failures = try await site[id].control.run(deadline: .seconds(60)) { session throws(SQLError) in
+            try EventScheduler.enableEvents(session) { event, _ in plan.toEnable.contains(event) }
+        }
+        if failures != warnings { for failure in failures { logger.warning("\(failure)") } }
+        warnings = failures
+    }
+}

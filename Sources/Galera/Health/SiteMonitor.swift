@@ -1,0 +1,157 @@
+import APIModel
+import ClusterCore
+import Logging
+import Platform
+import Probes
+import ReplicatedLog
+import Replication
+
+/// Checks twice a second whether writes can be made and cross the bridge, and explains why not. (I18)
+@NodeLoop
+final class SiteMonitor: SiteComponent {
+    private let capture: BridgeCapture
+    private let channel: BridgeChannel
+    /// Nil while the site is healthy.
+    private(set) var problem: SiteProblem?
+    /// The other sites' GTID positions, from their agents' last reports.
+    private var otherSites: [ForeignDomainTracker.SitePositions] = []
+    private var foreignDomains = ForeignDomainTracker()
+    private var problemTimer = StallTimer()
+    private var stallTimer = StallTimer()
+
+    /// A problem is reported only once it has lasted this long.
+    private static let transientMax = Duration.seconds(1)
+    private static let captureStallMax = Duration.seconds(2)
+    private static let applierPauseMax = Duration.seconds(3)
+    private static let applierStallMax = Duration.seconds(60)
+
+    init(_ capture: BridgeCapture, _ channel: BridgeChannel) {
+        self.capture = capture
+        self.channel = channel
+    }
+
+    var site: GaleraSite { capture.site }
+
+    func readReports() {
+        otherSites = cluster.otherSites.compactMap { member in
+            let report = cluster.reports[member.number]?.content
+            let held = (report?.site?.nodes ?? []).compactMap { GTIDPosition($0.gtid) }
+            return held.isEmpty
+                ? nil
+                : ForeignDomainTracker.SitePositions(
+                    held: held, replicated: report?.replicated.flatMap { GTIDPosition($0) })
+        }
+    }
+
+    func update(lastFailure: String?, strayWrite: GTID?) {
+        let now = clock.now
+        var found = SiteProblem.find(view(now, lastFailure, strayWrite))
+        if site.state.trouble != nil, let reason = found?.reason { found?.reason = site.named(reason) }
+        // Any problem keeps the timer running, even if its text changes.
+        let lasting = problemTimer.observe(found == nil ? nil : "", now: now)
+        let wasAlarm = problem?.isAlarm == true
+        problem = lasting >= Self.transientMax ? found : nil
+        guard let problem, problem.isAlarm, !wasAlarm else { return }
+        logger.error("\(problem.reason); \(problem.advice ?? "")")
+        history.record("alarm", problem.reason)
+    }
+
+    private func view(_ now: ClusterCore.Instant, _ lastFailure: String?, _ strayWrite: GTID?)
+        -> SiteProblem.SiteSnapshot
+    {
+        let membership = cluster.membership
+        let other = membership.members.first { $0.number != identity.number && $0.role.hasDatabase }
+        return SiteProblem.SiteSnapshot(
+            state: site.state, isSource: cluster.isLeader,
+            noNodeReason: site.choice.id == nil
+                ? SiteProblem.list(site.endpoints.map { ($0.name, $0.tracker.assessment) }) : nil,
+            hasNonPrimaryNode: site.endpoints.contains { $0.verdict == .nonPrimary },
+            isWritable: site.isWritable, stall: stall(now),
+            other: other?.id ?? "the other site", hasWitness: membership.members.contains { $0.role == .witness },
+            awaitedLease: site.lease.awaited, lastFailure: lastFailure, otherCluster: otherCluster,
+            quarantined: site.quarantinedNodes.map(\.name), filters: filters, unshipped: unshipped,
+            strayWrite: strayWrite, hasCorrections: site.memory.isApplierStopped == true)
+    }
+
+    /// Nodes that form a cluster with another UUID than this site's. Without a usable node, that cluster has replaced it.
+    private var otherCluster: [String] {
+        site.ownReachableNodes.filter { endpoint in
+            guard endpoint.verdict == .mismatched, let seen = endpoint.observation else {
+                return false
+            }
+            return seen.isPrimaryComponent && (site.choice.id == nil || !seen.isReadOnly)
+        }.map(\.name)
+    }
+
+    private var filters: [(node: String, setting: ReplicationFilter)] {
+        site.ownReachableNodes.flatMap { node in (node.observation?.filters ?? []).map { (node.name, $0) } }
+    }
+
+    private var unshipped: [GTID] {
+        let nodes = site.endpoints.filter(\.verdict.isUsable).compactMap(\.observation)
+        guard site.state.isRunning, !nodes.isEmpty else { return [] }
+        let held = ForeignDomainTracker.held(by: nodes, clusters: site.domains)
+        let baseline = site.memory.foreignBaseline ?? GTIDState(held.gtids)
+        site.memory.foreignBaseline = baseline
+        guard !otherSites.isEmpty else { return [] }
+        return foreignDomains.unshipped(
+            held, baseline: baseline.position, otherSite: ForeignDomainTracker.shared(held, with: otherSites),
+            now: clock.now)
+    }
+
+    private func stall(_ now: ClusterCore.Instant) -> SiteProblem.ReplicationStall? {
+        switch site.state {
+        case .sourcing(.running, _):
+            let isBehind = !capture.captured.covers(written)
+            let progress = isBehind ? "\(capture.captured) \(capture.intake.bytes)" : nil
+            guard stallTimer.observe(progress, now: now) >= Self.captureStallMax else { return nil }
+            return capture.isPaused ? .fullLog : .capture
+        case .following(.running):
+            // A channel that cannot connect is stalled even before there is something to apply.
+            let progress = channel.hasBacklog || channel.status?.io != .running ? "\(channel.applied)" : nil
+            let still = stallTimer.observe(progress, now: now)
+            if channel.status?.io != .running, let failure = channel.status?.ioFailure, still >= Self.captureStallMax {
+                return .fetching(reason: "error \(failure.errno): \(failure.message)")
+            }
+            if channel.hasBacklog, let position = channel.holder.flatMap({ site[$0].observation?.slavePosition }),
+                let reason = channel.stops.unresolved(at: position)
+            {
+                return .restarting(reason: reason)
+            }
+            guard channel.hasBacklog, still >= Self.applierPauseMax else { return nil }
+            return still >= Self.applierStallMax ? .applierStalled : .applierPaused
+        case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged, .needsCopy, .stopped:
+            _ = stallTimer.observe(nil, now: now)
+            return nil
+        }
+    }
+
+    /// The last transaction of this cluster that some node has in its binary log.
+    private var written: GTIDPosition {
+        guard let domain = site.ownDomain else { return GTIDPosition() }
+        return GTIDPosition(site.endpoints.filter(\.isReachable).compactMap { $0.observation?.binlogPosition[domain] })
+    }
+
+    // MARK: Warnings
+
+    /// Warns of GTID domains that only some nodes have. A domain that predates Galera is on all nodes, and is ignored.
+    var errantWarnings: [String] {
+        let nodes = site.endpoints.filter(\.isReachable).compactMap { endpoint in
+            endpoint.observation.map { (name: endpoint.name, held: $0.binlogState.position) }
+        }
+        return NodeLocalTransactions.warnings(nodes, clusters: site.domains, otherSite: otherSites.flatMap(\.held))
+    }
+
+    /// Warns of nodes that could take writes when they must not.
+    var fencingWarnings: [String] {
+        var warnings = site.ownReachableNodes.compactMap { endpoint -> String? in
+            guard site.policy.takesWrites, site.lease.isRecorded, let failure = endpoint.watchdog.failure else {
+                return nil
+            }
+            return "cannot renew the lease of \(endpoint.name): \(failure)"
+        }
+        let writable = site.endpoints.map(\.name).filter(site.memory.startedWritable.contains)
+        if !writable.isEmpty { warnings.append(GaleraChecks.startsWritable(writable.joined(separator: ", "))) }
+        return warnings
+    }
+}

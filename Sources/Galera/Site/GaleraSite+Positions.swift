@@ -1,0 +1,146 @@
+import ClusterCore
+import Config
+import MariaDBClient
+import MariaDBWire
+import Platform
+import Probes
+import ReplicatedLog
+import Replication
+import WANLink
+
+/// Relates the GTIDs of the site's nodes to those of the replicated log.
+extension GaleraSite {
+    /// This site's Galera cluster, as the membership records it.
+    var galeraIdentity: GaleraIdentity? { cluster.membership[identity.number]?.galera }
+    var ownDomain: UInt32? { galeraIdentity?.domain }
+    /// The GTID domains of all Galera clusters in the bridge.
+    var domains: Set<UInt32> { Set(cluster.membership.members.compactMap(\.galera?.domain)) }
+    var otherDomains: Set<UInt32> { Set(cluster.others.compactMap(\.galera?.domain)) }
+
+    func requireDomain() throws -> UInt32 {
+        if let ownDomain { return ownDomain }
+        throw ControlError.wrongState("this member's Galera cluster is not in the membership")
+    }
+
+    /// Reads a node's state. Throws unless the node is in this site's primary component.
+    func observe(_ endpoint: SiteEndpoint, inSync: Bool) async throws -> GaleraObservation {
+        let seen = try await endpoint.observe(inSync: inSync)
+        let assessment = EndpointAssessment(seen, expected: galeraIdentity)
+        if assessment.verdict == .nonPrimary || assessment.verdict == .mismatched {
+            throw ControlError.wrongState("\(endpoint.name): \(assessment.reason)")
+        }
+        return seen
+    }
+
+    /// The log's GTID position at `lsn`, including the transactions that predate the bridge and accepted orphans.
+    func position(through lsn: LSN) async throws -> GTIDPosition {
+        var position = cluster.membership.galeraKnown.position
+        position.advance(to: try await cluster.position(through: lsn))
+        return position
+    }
+
+    /// Where a replica channel starts for a site that is at `held`. It skips other sites' accepted orphans, but never a
+    /// transaction of the log.
+    func channelStart(after held: GTIDPosition) async throws -> GTIDPosition {
+        let known = cluster.membership.galeraKnown.position
+        let logged = try await cluster.position(through: cluster.last)
+        var start = held
+        start.advance(to: GTIDPosition(known.gtids.filter { logged[$0.domain].map(held.covers) ?? true }))
+        return start
+    }
+
+    /// The binary logs that a reader needs to resume after `position`.
+    func need(after position: GTIDPosition) -> BinlogNeed {
+        BinlogNeed(after: position, domains: domains.union(position.gtids.map(\.domain)))
+    }
+
+    func binlogSource(_ endpoint: SiteEndpoint, after start: GTIDPosition) -> BinlogSource.Configuration {
+        login.binlogSource(
+            at: endpoint.address, serverID: CaptureServerID.of(identity.number), start: start,
+            fragmentBytesMax: configuration.wal.maxFragmentKB << 10, logger: logger)
+    }
+
+    /// Moves the cluster's GTID sequence past the log's. A cluster that was created from a copy starts at the donor's
+    /// number, so its new transactions would be mistaken for logged ones.
+    ///
+    /// FLUSH needs no table privilege, but does not replicate its sequence number. So it runs on each node in turn.
+    func advanceSequence(at endpoint: SiteEndpoint, _ seen: GaleraObservation, after logged: GTIDPosition)
+        async throws
+    {
+        guard let domain = ownDomain, let last = logged[domain]?.sequence,
+            seen.binlogState.position[domain]?.sequence ?? 0 < last
+        else { return }
+        let nodes = endpoints.filter { !isOutside($0) }
+        if let missing = nodes.first(where: { !$0.isReachable }) {
+            throw ControlError.wrongState(
+                "this cluster must continue its GTID sequence after transaction \(last), which needs all its nodes: start \(missing.name)"
+            )
+        }
+        for (index, node) in nodes.enumerated() {
+            try await node.write("FLUSH TABLES mysql.gtid_slave_pos", as: last + 1 + UInt64(index))
+        }
+    }
+}
+
+extension GTIDPosition {
+    func restricted(to domains: Set<UInt32>) -> Self { Self(gtids.filter { domains.contains($0.domain) }) }
+    func excluding(_ domain: UInt32?) -> Self { Self(gtids.filter { $0.domain != domain }) }
+}
+
+extension GTIDState {
+    func restricted(to domains: Set<UInt32>) -> Self { Self(gtids.filter { domains.contains($0.domain) }) }
+
+    /// The GTID under which the node with this binlog state logged `gtid`; nil if it lacks the domain.
+    ///
+    /// Galera nodes may log one transaction with different server ids: each keeps the id that it had when it joined,
+    /// even if `server_id` has changed since. The domain and the sequence number are the same everywhere.
+    func name(of gtid: GTID) -> GTID? {
+        let known = gtids.filter { $0.domain == gtid.domain }
+        if known.isEmpty { return nil }
+        let reached = known.filter { $0.sequence >= gtid.sequence }
+        if reached.isEmpty || reached.contains(where: { $0.server == gtid.server }) { return gtid }
+        // A node uses its server ids in succession, so the first id that reached this sequence number logged it.
+        return reached.min { $0.sequence < $1.sequence }.map {
+            GTID(domain: gtid.domain, server: $0.server, sequence: gtid.sequence)
+        }
+    }
+}
+
+extension GaleraIdentity {
+    /// Reads the identity of the configured Galera cluster for the membership; nil if this node serves none.
+    package static func identify(_ configuration: Configuration) async throws -> GaleraIdentity? {
+        guard configuration.replication.mode == .async, configuration.node.role.hasDatabase else { return nil }
+        let login = try SQLLogin(agentOf: configuration)
+        var reasons: [String] = []
+        var found: GaleraIdentity?
+        var own = GTIDState()
+        for endpoint in configuration.galera.endpoints.sorted(by: { $0.weight > $1.weight }) {
+            let name = "\(endpoint.host):\(endpoint.port)"
+            let runner = SQLRunner(
+                login.configuration(
+                    at: PeerAddress(host: endpoint.host, port: endpoint.port),
+                    initStatements: GaleraProbe.initStatements),
+                name: "identify")
+            defer { runner.close() }
+            do {
+                let seen = try await runner.run { session throws(SQLError) in
+                    try GaleraProbe.observeInSync(session, channel: GaleraSite.channelName)
+                }
+                let assessment = EndpointAssessment(seen, expected: nil)
+                guard assessment.verdict.isSynced else {
+                    reasons.append("\(name) is \(assessment.verdict.rawValue): \(assessment.reason)")
+                    continue
+                }
+                if found == nil { found = GaleraIdentity(stateID: seen.stateID, domain: seen.domain, baseline: "") }
+                // The baseline covers only the cluster's own domain; others are node-local or third-party. Every node
+                // is asked, because after a state transfer a node's binlog begins at a GTID that nobody wrote.
+                own.advance(to: GTIDState(seen.binlogState.gtids.filter { $0.domain == found?.domain }))
+            } catch { reasons.append("\(name): \(error)") }
+        }
+        found?.baseline = own.description
+        if let found { return found }
+        throw AgentError(
+            "no healthy Galera node to start from: \(reasons.joined(separator: "; ")). A bridge must reach its cluster once to "
+                + "record its UUID")
+    }
+}
