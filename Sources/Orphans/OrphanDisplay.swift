@@ -38,3 +38,39 @@ package enum OrphanDisplay {
         return OrphanPage(transactions: transactions, next: nil)
     }
 }
+
+extension DisplayedChange {
+    /// - Parameter table: without a matching definition, the columns are numbered.
+    init(_ change: RowChange, table: TableDefinition?) {
+        let columns =
+            table.flatMap { $0.matches(change.table) ? $0.columns : nil }
+            ?? change.table.columns.indices.map { ColumnDefinition(name: "@\($0 + 1)", dataType: "") }
+        func display(_ row: [LoggedValue]) -> [String] { zip(columns, row).map { $0.display($1) } }
+        self.init(
+            table: change.table.name.dotted.shortened(to: 200), columns: columns.map { $0.name.shortened(to: 64) },
+            before: change.before.map(display), after: change.after.map(display))
+    }
+
+    /// About how many bytes it takes as JSON.
+    var size: Int {
+        let lists: [[String]?] = [columns, before, after, current]
+        return lists.flatMap { $0 ?? [] }.reduce(100) { $0 + $1.utf8.count + 4 }
+    }
+}
+
+extension DisplayedTransaction {
+    /// Displays as many changes as fit into `bytesMax`, and at least one.
+    package init(_ transaction: LoggedTransaction, bytesMax: Int, table: (TableName) -> TableDefinition?) {
+        self.init(
+            gtid: transaction.name, time: transaction.time,
+            statements: transaction.statements.prefix(20).map { $0.shortened(to: 2_000) },
+            problem: transaction.problem?.shortened(to: 300))
+        var size = 0
+        for change in transaction.changes where size <= bytesMax {
+            let displayed = DisplayedChange(change, table: table(change.table.name))
+            changes.append(displayed)
+            size += displayed.size
+        }
+        omitted = transaction.changes.count - changes.count + max(0, transaction.statements.count - 20)
+    }
+}

@@ -1,4 +1,5 @@
 import APIModel
+import ClusterCore
 import Foundation
 import MariaDBClient
 import MariaDBWire
@@ -10,13 +11,13 @@ import Replication
 @NodeLoop
 package final class OrphanIntake {
     /// One run of the command.
-    private final class Job: @unchecked Sendable {  // `applier` is used only on the runner's thread
+    private final class ApplyRun: @unchecked Sendable {  // `applier` is used only on the runner's thread
         let id: String
         let runner: SQLRunner
         var applier: OrphanApplier
         var splitter = TransactionSplitter()
         var offset = 0
-        var expiry: Task<Void, Never>?
+        var expiry: ScheduledTimer?
 
         init(_ chunk: OrphanChunk, login: SQLConfiguration) {
             id = chunk.job
@@ -25,8 +26,9 @@ package final class OrphanIntake {
         }
     }
 
+    private let clock: any NodeClock
     /// By the member that sends.
-    private var jobs: [String: Job] = [:]
+    private var jobs: [String: ApplyRun] = [:]
 
     /// A chunk may complete a very large transaction.
     nonisolated static let chunkTimeMax = Duration.seconds(3_600)
@@ -34,7 +36,7 @@ package final class OrphanIntake {
     /// An answer must fit into a frame, even if JSON escapes every character.
     private static let displayedBytesMax = 200 << 10
 
-    package init() {}
+    package init(clock: any NodeClock = SystemClock()) { self.clock = clock }
 
     /// - Parameter login: of the database that takes writes; nil when this member has none.
     package func answer(_ request: OrphanTransfer, from member: String, login: SQLConfiguration?) async -> PeerAnswer {
@@ -59,7 +61,7 @@ package final class OrphanIntake {
         // The job leaves the table while it works, so that no second chunk can run beside this one.
         let previous = jobs.removeValue(forKey: member)
         previous?.expiry?.cancel()
-        guard let job = chunk.offset == 0 ? Job(chunk, login: login) : previous, job.id == chunk.job,
+        guard let job = chunk.offset == 0 ? ApplyRun(chunk, login: login) : previous, job.id == chunk.job,
             job.offset == chunk.offset
         else { throw AgentError("the transfer was interrupted") }
         job.offset += chunk.events.count
@@ -68,10 +70,7 @@ package final class OrphanIntake {
             try job.applier.apply(transactions, session)
         }
         jobs[member] = job
-        job.expiry = Task { [weak self] in
-            do { try await Task.sleep(for: Self.idleMax) } catch { return }
-            self?.jobs[member] = nil
-        }
+        job.expiry = clock.schedule(at: clock.now + Self.idleMax) { [weak self] in self?.jobs[member] = nil }
         var size = 0
         for index in outcomes.indices {
             size += outcomes[index].change?.size ?? 0

@@ -108,7 +108,7 @@ import Testing
             extra: [])
         return ManagedServer(
             options: options, account: AgentAccount(password: ""), application: "shop", logger: Logger(label: "test"),
-            threads: .singleton)
+            threads: .singleton, clock: SystemClock())
     }
 
     @Test(arguments: [

@@ -36,17 +36,17 @@ struct OrphanExportTests {
     @Test("Before the first of several orphans, whose numbers the next leader has used again")
     func severalOrphans() throws {
         let orphan = GTID(domain: 0, server: 2, sequence: 838)
-        let common = DatabaseDriver.lastCommon(before: [orphan], held: try #require(GTIDState("0-1-500,0-2-838"))) {
+        let common = OrphanExporter.lastCommon(before: [orphan], held: try #require(GTIDState("0-1-500,0-2-838"))) {
             $0.server == ((501...835).contains($0.sequence) ? 2 : 1)
         }
         #expect(common.description == "0-2-835")
-        #expect(DatabaseDriver.count([orphan], after: common) == 3)
+        #expect(OrphanExporter.count([orphan], after: common) == 3)
     }
 
     @Test("The binary log of a copy lacks the beginning of every domain")
     func otherDomains() throws {
         let orphan = GTID(domain: 0, server: 2, sequence: 8)
-        let common = DatabaseDriver.lastCommon(before: [orphan], held: try #require(GTIDState("0-1-7,0-2-8,5-1-1"))) {
+        let common = OrphanExporter.lastCommon(before: [orphan], held: try #require(GTIDState("0-1-7,0-2-8,5-1-1"))) {
             $0.server == 1
         }
         #expect(common.description == "0-1-7,5-1-1")
@@ -56,7 +56,7 @@ struct OrphanExportTests {
     func count() throws {
         let common = try #require(GTIDPosition("0-3-104"))
         let orphans = [GTID(domain: 0, server: 1, sequence: 100), GTID(domain: 0, server: 7, sequence: 106)]
-        #expect(DatabaseDriver.count([orphans[0]], after: common) == 1)
-        #expect(DatabaseDriver.count(orphans, after: common) == 2)
+        #expect(OrphanExporter.count([orphans[0]], after: common) == 1)
+        #expect(OrphanExporter.count(orphans, after: common) == 2)
     }
 }

@@ -5,6 +5,7 @@ import Logging
 import MariaDBClient
 import MariaDBWire
 import NIOCore
+import NIOPosix
 import Probes
 import ReplicatedLog
 import Testing
@@ -72,21 +73,23 @@ import Testing
         try Data(file.readableBytesView).write(to: URL(fileURLWithPath: path))
     }
 
-    @Test func theBinaryLogSaysWhatItHolds() throws {
-        try Self.withFolder { folder in
-            let (first, second) = (folder + "/binlog.000001", folder + "/binlog.000002")
-            try Self.write([1, 2], begun: 100, to: first)
-            let place = try #require(try BinlogPlace.end(in: folder))
-            #expect(try place.transactions(in: folder) == [])
-            try Self.write([1, 2, 3], begun: 100, to: first)
-            try Self.write([5], begun: 200, to: second)
-            #expect(try place.transactions(in: folder) == [Self.gtid(3), Self.gtid(5)])
-            // After RESET MASTER, nobody knows what it held.
-            try Self.write([1, 2, 3], begun: 300, to: first)
-            #expect(try place.transactions(in: folder) == nil)
-            try Self.write([1, 2, 3], begun: 100, encrypted: true, to: first)
-            #expect(try place.transactions(in: folder) == nil)
-        }
+    @Test func theBinaryLogSaysWhatItHolds() async throws {
+        let folder = NSTemporaryDirectory() + "/binlog-\(UUID())"
+        try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
+        defer { try? FileManager.default.removeItem(atPath: folder) }
+        let binlog = BinlogDirectory(directory: folder, threads: .singleton, logger: Logger(label: "test"))
+        let (first, second) = (folder + "/binlog.000001", folder + "/binlog.000002")
+        try Self.write([1, 2], begun: 100, to: first)
+        let place = try #require(await binlog.end())
+        #expect(await binlog.transactions(since: place) == [])
+        try Self.write([1, 2, 3], begun: 100, to: first)
+        try Self.write([5], begun: 200, to: second)
+        #expect(await binlog.transactions(since: place) == [Self.gtid(3), Self.gtid(5)])
+        // After RESET MASTER, nobody knows what it held.
+        try Self.write([1, 2, 3], begun: 300, to: first)
+        #expect(await binlog.transactions(since: place) == nil)
+        try Self.write([1, 2, 3], begun: 100, encrypted: true, to: first)
+        #expect(await binlog.transactions(since: place) == nil)
     }
 
     @Test func aPositionThatIsSetWhileTheChannelStartsIsPutBack() async throws {

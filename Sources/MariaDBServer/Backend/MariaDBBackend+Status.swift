@@ -12,9 +12,13 @@ import Verification
 /// Says of this node's database why it does not do its job, what the agent is doing about it, and what a person can do.
 extension MariaDBBackend {
     package var state: ServingState {
-        guard driver.state == .replica else { return driver.state }
+        let follows = role.state == .replica || role.state == .recovering
+        if follows, driver.health.isBroken || driver.monitor?.applier.isStalled == true { return .stalled }
+        if follows || database.serverRole == .primary, driver.health.deviation != nil { return .repairing }
+        guard role.state.serving == .replica else { return role.state.serving }
         return stall != nil ? .stalled : earlyStart.isCatchingUp ? .recovering : .replica
     }
+
     package var lagSeconds: Double? { cluster.committed <= appliedLSN ? 0 : driver.monitor?.channel?.lagSeconds }
     package var details: BackendDetails {
         var details = BackendDetails()
@@ -24,7 +28,7 @@ extension MariaDBBackend {
         return details
     }
 
-    package var orphans: OrphanExport? { driver.orphans }
+    package var orphans: OrphanExport? { driver.exporter.latest }
     package var comparison: (any RowComparison)? { verification }
 
     package var status: NodeStatus.Database {
@@ -42,12 +46,12 @@ extension MariaDBBackend {
 
     package var warnings: [String] {
         var warnings = [guaranteeBroken].compactMap { $0 }
-        if driver.repairableDamage == nil {
-            warnings += driver.damages.all.map {
+        if driver.health.repairableDamage == nil {
+            warnings += driver.health.damages.all.map {
                 "\($0.object) is damaged, and no member that answers is known to have it intact: \($0.reason). Restore it from a backup, or drop it"
             }
         }
-        warnings += driver.keptDatabases.map {
+        warnings += driver.health.keptDatabases.map {
             "\($0) is this member's former database. It may hold writes of clients that bypassed the proxy while its binary log was "
                 + "off. Compare it with the cluster, then delete it; see /usr/share/doc/wolfscale/docs/recover.md"
         }
@@ -81,18 +85,18 @@ extension MariaDBBackend {
         if cluster.isLeftBehind, state != .rebuilding {
             return rebuildable("the log no longer reaches back to what this node has")
         }
-        switch driver.role.state {
+        switch role.state {
         case .primary, .replica:
             guard driver.stoppedAt == nil else {
                 return rebuildable("the database has stopped applying the log: \(driver.damage ?? "")")
             }
-            if let damage = driver.repairableDamage {
+            if let damage = driver.health.repairableDamage {
                 let reason = "\(damage.object) is damaged: \(damage.reason)"
                 return isPrimary
                     ? MemberProblem(reason: reason, action: "handing leadership on, to get a copy")
                     : rebuildable(reason)
             }
-            guard let deviation = driver.deviation else {
+            guard let deviation = driver.health.deviation else {
                 if let seconds = driver.monitor?.lockedSeconds, seconds >= Self.lockSecondsMax {
                     return MemberProblem(
                         reason:
@@ -104,14 +108,14 @@ extension MariaDBBackend {
                         reason: "the database lacks what was written while this node was away",
                         action: "fetching and applying it")
                 }
-                if driver.monitor?.isBlockedForLong == true {
+                if driver.monitor?.applier.isBlockedForLong == true {
                     let limit = configuration.replication.maxApplyBlockSeconds
                     return MemberProblem(
                         reason: "a client's lock keeps the database from applying the log, so reads go to the leader",
                         action: limit > 0 && !cluster.isPaused ? "disconnecting that client after \(limit) s" : nil,
                         advice: "find the session by SHOW PROCESSLIST there, and end its transaction")
                 }
-                guard driver.standsStill else { return nil }
+                guard driver.monitor?.applier.isStalled == true else { return nil }
                 return MemberProblem(
                     reason: "the database has applied nothing for over a minute, although the log has more",
                     action: "waiting for the transaction under way",
@@ -140,7 +144,7 @@ extension MariaDBBackend {
         case .fencing(let reason):
             return MemberProblem(reason: "the database was killed: \(reason)", action: "starting it again")
         case .diverged(let reason):
-            if let failure = driver.exportFailures?.reason {
+            if let failure = driver.exporter.failures?.reason {
                 return MemberProblem(
                     reason: "the database has diverged, and its own transactions cannot be exported: \(failure)",
                     action: "trying again every few minutes",
@@ -151,15 +155,17 @@ extension MariaDBBackend {
                     reason: "the database has diverged: \(reason)",
                     action: "exporting the transactions that only it has")
             }
-            let place = driver.orphans.map { "; they are saved in `\($0.directory)/orphans.sql`" } ?? ""
+            let place = driver.exporter.latest.map { "; they are saved in `\($0.directory)/orphans.sql`" } ?? ""
             return rebuildable("the database has diverged: \(reason)\(place)")
         case .needsProvision(let reason): return rebuildable(reason)
         case .recovering:
-            if let deviation = driver.deviation { return MemberProblem(reason: deviation, action: "putting it right") }
+            if let deviation = driver.health.deviation {
+                return MemberProblem(reason: deviation, action: "putting it right")
+            }
             guard driver.stoppedAt == nil else {
                 return rebuildable("the database has stopped applying the log: \(driver.damage ?? "")")
             }
-            if let failure = driver.followFailure {
+            if let failure = driver.health.followFailure {
                 return MemberProblem(
                     reason: "the database cannot follow the log: \(failure)", action: "trying again every second")
             }
@@ -172,7 +178,7 @@ extension MariaDBBackend {
                 advice: "follow it in \(configuration.node.dataDirectory)/mariadbd.err; after a crash, it can take long"
             )
         case .adopted, .promoting, .draining, .stopped:
-            return MemberProblem(reason: "the database is \(driver.role.state.name)")
+            return MemberProblem(reason: "the database is \(role.state.name)")
         }
     }
 

@@ -2,6 +2,7 @@ import APIModel
 import ClusterCore
 import Config
 import Foundation
+import Jobs
 import Logging
 import MariaDBClient
 import MariaDBWire
@@ -17,17 +18,17 @@ import WANLink
 
 /// A member's own database, and everything that is done with it.
 @NodeLoop
-package final class MariaDBBackend: DatabaseBackend, NodeComponent {
+package final class MariaDBBackend: DatabaseBackend, DatabaseComponent {
     package let environment: NodeEnvironment
+    let database: LocalDatabase
     let driver: DatabaseDriver
+    let transitions: RoleTransitions
+    private let housekeeping: ServerHousekeeping
     let earlyStart: EarlyStart
     let rebuild: Rebuild
     let copies: CopyServer
     let verification: ReplicaVerification
-    let installed = InstalledServer()
-    private let logRotation: ServerLogRotation
     let leadership: Leadership
-    let relay: Relay
     let story: ClusterEventRecorder
     let flow: FlowControl
     /// The disk of the database; nil if the agent does not run the server.
@@ -35,48 +36,35 @@ package final class MariaDBBackend: DatabaseBackend, NodeComponent {
 
     /// Set once a commit went through without its quorum.
     var guaranteeBroken: String?
-    var completingPromotion: Task<Void, Never>?
+    private(set) lazy var promotionJob = jobs.makeJob("completing the promotion")
     /// Since when this node leads and its database still has to catch up.
-    var promotingSince: ContinuousClock.Instant?
-    var nextHandoverForDamage = ContinuousClock.now
+    var promotingSince: ClusterCore.Instant?
+    var nextHandoverForDamage = ClusterCore.Instant.zero
 
     package init(
         _ leadership: Leadership, relayServer: BinlogServer, flow: FlowControl,
         story: ClusterEventRecorder, permits: RebuildPermits
     ) throws {
         environment = leadership.environment
-        let capture = Capture(consensus: leadership.consensus, batchEntriesMax: environment.configuration.wal.batchSize)
-        let driver = try DatabaseAssembly(
-            configuration: environment.configuration, threads: environment.threads, logger: environment.logger
-        ).makeDriver(leadership, capture: capture, relayServer: relayServer)
-        self.driver = driver
+        database = LocalDatabase(try LocalDatabase.configuredServer(environment), leadership: leadership)
+        driver = DatabaseDriver(database)
+        transitions = RoleTransitions(driver, relayServer: relayServer)
         self.leadership = leadership
-        relay = leadership.consensus.relay
         self.flow = flow
         self.story = story
-        disk = driver.server.dataDirectory.map { [environment] in
-            DiskWatch(directory: $0, limit: environment.configuration.stallLimit, logger: environment.logger)
+        disk = database.server.binlog.map { [environment] in
+            DiskWatch(directory: $0.directory, limit: environment.configuration.stallLimit, logger: environment.logger)
         }
-        logRotation = ServerLogRotation(
-            driver.server, maxSizeMB: environment.configuration.database.logMaxSizeMB, logger: environment.logger)
+        housekeeping = ServerHousekeeping(database)
         earlyStart = EarlyStart(driver)
         rebuild = Rebuild(leadership.consensus, driver)
         copies = CopyServer(environment, driver)
         verification = ReplicaVerification(environment, driver, permits)
 
-        leadership.consensus.source = capture
-        driver.reconciler.executor = self
-        driver.delegate = self
-        driver.capture.onDefinition = { [verification] in verification.defined($0) }
-        cluster.subscribe { [weak self] in self?.handle($0) }
-    }
-
-    private func handle(_ event: ClusterEvent) {
-        switch event {
-        case .pauseChanged: driver.isPaused = cluster.isPaused
-        case .report(let peer):
-            if let report = cluster.reports[peer]?.content { heard(report, fromLeader: peer == cluster.leader) }
-        case .tick, .committed, .raft, .routingChanged: break
+        database.reconciler.executor = self
+        capture.onDefinition = { [verification] in verification.defined($0) }
+        cluster.subscribe { [weak self] event in
+            if case .report(let peer) = event { self?.receivedReport(from: peer) }
         }
     }
 
@@ -87,50 +75,41 @@ package final class MariaDBBackend: DatabaseBackend, NodeComponent {
     }
 
     package func start() {
-        driver.isPaused = cluster.isPaused
-        driver.channelMark = driver.records.channelMark
-        driver.begin()
-        logRotation.start()
+        database.reconciler.start()
+        housekeeping.startLogRotation()
     }
 
     package func reconcile() {
         saveProgress()
-        driver.assessDamage(donors: damageOfDonors)
+        driver.health.assessDamage()
         checkLeadership()
         story.lookAtMembers()
-        driver.isPaused = cluster.isPaused
         if let lsn = cluster.divergedAt {
-            driver.handle(.logDiverged(reason: "the cluster went on without this node, from entry \(lsn) on"))
+            handle(.logDiverged(reason: "the cluster went on without this node, from entry \(lsn) on"))
         }
-        if driver.role.state == .replica, cluster.isSettled { driver.records.flags.remove(.hasAbandonedWrites) }
-        driver.inspectIfOutdated()
+        if role.state == .replica, cluster.isSettled { records.flags.remove(.hasAbandonedWrites) }
+        driver.inspector.inspectIfOutdated()
         earlyStart.run()
         rebuild.runIfNeeded()
         verification.run()
-        if configuration.database.managed {
-            installed.look(ServerPaths(dataDirectory: configuration.node.dataDirectory), driver.threads)
-        }
+        housekeeping.refreshVersionsIfDue()
     }
 
     package func stop() async throws {
-        driver.end()
         defer {
-            completingPromotion?.cancel()
             rebuild.asking?.cancel()
-            earlyStart.stop()
             disk?.stop()
-            installed.stop()
-            logRotation.stop()
             copies.cancel("the donor is stopping")
             verification.stop()
             saveProgress()
         }
-        try await driver.stopServer()
+        try await driver.stop()
     }
 
     private func saveProgress() {
-        driver.records.note(
-            applied: appliedLSN, proven: driver.monitor?.proven ?? GTIDPosition(), mark: driver.channelMark)
+        records.note(
+            applied: appliedLSN, proven: driver.monitor?.proven ?? GTIDPosition(),
+            mark: driver.inspector.skips.channelMark)
     }
 
     /// Ends the managed server in order, and starts the release that is installed now. Returns when that has begun.
@@ -142,8 +121,8 @@ package final class MariaDBBackend: DatabaseBackend, NodeComponent {
         guard !cluster.isLeader || cluster.isOnlyDatabase else {
             throw .refused(reason: "\(identity.nodeID) leads; hand leadership over first: wolfscale switchover")
         }
-        driver.handle(.restart(reason: "an administrator asked for it"))
-        switch driver.role.state {
+        handle(.restart(reason: "an administrator asked for it"))
+        switch role.state {
         case .restarting, .draining: break
         case .down, .starting, .recovering, .adopted, .replica, .promoting, .primary, .fencing, .diverged,
             .needsProvision, .rebuilding, .stopped:
@@ -158,49 +137,39 @@ package final class MariaDBBackend: DatabaseBackend, NodeComponent {
     package var appliedLSN: LSN { driver.appliedLSN }
 
     package func logAbandoned(_ export: OrphanExport) {
-        driver.orphans = export
+        driver.exporter.latest = export
         // Once the log is cut, only this flag keeps the database from being replaced without an administrator's consent.
-        driver.records.flags.insert(.hasAbandonedWrites)
+        records.flags.insert(.hasAbandonedWrites)
     }
-
-    // MARK: Leadership
-
-    package var isPrimary: Bool { driver.isPrimary }
-    package func leadershipChanged(to view: LeadershipView) { driver.reconciler.leadershipChanged(to: view) }
-    package func prepareHandover() async { await verification.accounts.settle() }
-    package func stepDown(to target: NodeNumber?, abandoning: Bool) { driver.handle(.stepDown(target: target)) }
 
     // MARK: Other members
-
-    private var damageOfDonors: [Set<String>] {
-        cluster.others.compactMap { cluster.recentReport(of: $0.number) }
-            .filter { $0.database == .primary || $0.database == .replica }.map { Set($0.damaged ?? []) }
-    }
 
     package var resultSettings: ResultSettings? { driver.monitor?.resultSettings }
 
     package func fill(_ report: inout PeerReport) {
         report.sql = configuration.advertisedSQL
-        (report.stoppedAt, report.rebuild, report.copiedAt) = (driver.differsAt, rebuild.progress, rebuild.copiedAt)
+        (report.stoppedAt, report.rebuild, report.copiedAt) = (
+            driver.health.differsAt, rebuild.progress, rebuild.copiedAt
+        )
         report.rebuildRequest = rebuild.lastRequestID
         report.doubt = driver.doubt
-        report.trustedAt = driver.records.trustedAt.flatMap { $0 <= cluster.committed ? $0 : nil }
-        let damaged = driver.damages.all.map(\.object)
+        report.trustedAt = records.trustedAt.flatMap { $0 <= cluster.committed ? $0 : nil }
+        let damaged = driver.health.damages.all.map(\.object)
         report.damaged = damaged.isEmpty ? nil : damaged
-        report.waitsForLock = driver.monitor?.waitsForLock
-        report.plugins = driver.monitor?.plugins
-        report.disabledEvents = driver.monitor?.disabledEvents
+        report.waitsForLock = driver.monitor?.applier.waitsForLock
+        report.plugins = driver.monitor?.upkeep.plugins
+        report.disabledEvents = driver.monitor?.upkeep.disabledEvents
         report.software?.mariadb = driver.monitor?.observation?.version?.description
-        report.software?.installed = installed.versions.program?.description
-        report.software?.tables = installed.versions.tables?.description
+        report.software?.installed = housekeeping.versions.program?.description
+        report.software?.tables = housekeeping.versions.tables?.description
     }
 
-    func heard(_ report: PeerReport, fromLeader: Bool) {
-        guard fromLeader else { return }
-        driver.monitor?.leadersPlugins = report.plugins ?? []
+    private func receivedReport(from peer: NodeNumber) {
+        guard peer == cluster.leader, let report = cluster.reports[peer]?.content else { return }
+        driver.monitor?.upkeep.leadersPlugins = report.plugins ?? []
         verification.heard(report.verification)
-        if let lsn = report.trustedAt, configuration.database.managed { driver.records.learn(trustedAt: lsn) }
-        if let disabled = report.disabledEvents { driver.records.remember(disabledEvents: disabled) }
+        if let lsn = report.trustedAt, configuration.database.managed { records.learn(trustedAt: lsn) }
+        if let disabled = report.disabledEvents { records.remember(disabledEvents: disabled) }
     }
 
     package func openCopy(for id: String) -> CopyStream { copies.open(for: id) }
@@ -213,8 +182,8 @@ package final class MariaDBBackend: DatabaseBackend, NodeComponent {
     }
 
     /// Answers another member's proxy.
-    func accounts(named user: String) async -> PeerAnswer {
-        let runner = SQLRunner(driver.server.administration, deadline: .seconds(3), name: "accounts")
+    private func accounts(named user: String) async -> PeerAnswer {
+        let runner = SQLRunner(server.administration, deadline: .seconds(3), name: "accounts")
         defer { runner.close() }
         do { return .accounts(try await AccountRow.read(named: user, runner)) } catch {
             return .tryLater(reason: "\(error)")
@@ -224,13 +193,13 @@ package final class MariaDBBackend: DatabaseBackend, NodeComponent {
     // MARK: This host's proxy
 
     package var administration: SQLConfiguration? { login }
-    package var routingState: ServingState { driver.role.state.serving }
+    package var routingState: ServingState { role.state.serving }
     package var writableAddress: BackendAddress? { isPrimary ? local : nil }
 
     package var readableAddress: (address: BackendAddress, secondsBehind: Int)? {
         // New reads would wait behind an applier that waits for a lock, or miss what it cannot apply.
-        guard driver.role.state == .replica, !earlyStart.isCatchingUp, driver.damage == nil, stall == nil,
-            driver.monitor?.waitsForLock != true
+        guard role.state == .replica, !earlyStart.isCatchingUp, driver.damage == nil, stall == nil,
+            driver.monitor?.applier.waitsForLock != true
         else { return nil }
         return (local, Int(driver.monitor?.channel?.secondsBehind ?? 0))
     }
@@ -244,15 +213,15 @@ package final class MariaDBBackend: DatabaseBackend, NodeComponent {
 
 extension MariaDBBackend: JobDatabase, ServerRepair {
     package var jobDatabase: (any JobDatabase)? { self }
-    package var login: SQLConfiguration { driver.server.administration }
-    package var runner: SQLRunner? { driver.control?.runner }
+    package var login: SQLConfiguration { server.administration }
+    package var runner: SQLRunner? { control?.runner }
     package var versionText: String? { driver.monitor?.observation?.versionText }
-    package var disabledEvents: [String]? { isPrimary ? driver.monitor?.disabledEvents : driver.records.disabledEvents }
+    package var disabledEvents: [String]? { isPrimary ? driver.monitor?.upkeep.disabledEvents : records.disabledEvents }
     package func openBackupCopy(isSpooled: Bool) -> CopyStream { copies.open(for: "the backups", isSpooled: isSpooled) }
 
     package var isFitForBackup: Bool {
-        let follows = driver.role.state == .replica && !cluster.isLeftBehind && driver.stoppedAt == nil
-        return driver.deviation == nil && (isPrimary || follows)
+        let follows = role.state == .replica && !cluster.isLeftBehind && driver.stoppedAt == nil
+        return driver.health.deviation == nil && (isPrimary || follows)
     }
 
     package var serverRepair: (any ServerRepair)? { self }

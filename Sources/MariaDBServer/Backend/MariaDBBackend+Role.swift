@@ -1,0 +1,221 @@
+import ClusterCore
+import Config
+import Jobs
+import Logging
+import Platform
+import Probes
+import Reconciler
+import Replication
+import WANLink
+
+/// Performs the actions that the ``DatabaseRole`` state machine orders, and reports its notices.
+extension MariaDBBackend: RoleExecutor {
+    package typealias Machine = DatabaseRole
+
+    package var isPrimary: Bool { driver.isPrimary }
+    package func leadershipChanged(to view: LeadershipView) { database.reconciler.leadershipChanged(to: view) }
+    package func prepareHandover() async { await verification.accounts.settle() }
+    package func stepDown(to target: NodeNumber?, abandoning: Bool) { handle(.stepDown(target: target)) }
+    package func handOver(to target: NodeNumber?) { leadership.transfer(to: target) }
+
+    package func willApply(_ effects: DatabaseEffects) {
+        switch effects.order?.action {
+        case nil: if role.finishedOrderID != nil, role.state == .replica { database.reconciler.cancelAction() }
+        case .kill, .shutDown, .rebuild, .unfollow, .holdCommits, .closeWrites:
+            copies.cancel("the donor's database is changing its role")
+        case .start, .inspect, .exportOrphans, .follow, .awaitApplied, .attachCapture, .openWrites, .settle,
+            .releaseCommits, .pause:
+            break
+        }
+    }
+
+    package func perform(_ action: DatabaseAction) async throws -> DatabaseOutcome {
+        switch action {
+        case .start: return .started(try await driver.start())
+        case .kill:
+            try await driver.kill()
+            return .killed
+        case .shutDown: try await driver.shutDown()
+        case .inspect:
+            let inspection = try await driver.inspector.inspect()
+            if case .orphans(let gtids) = inspection { driver.exporter.found = gtids }
+            return .inspected(inspection)
+        case .exportOrphans: try await driver.exporter.exportAfterBackoff()
+        case .follow: try await transitions.follow()
+        case .awaitApplied(let lsn): try await transitions.awaitApplied(through: lsn)
+        case .unfollow(let lsn): try await transitions.unfollow(through: lsn)
+        case .holdCommits: try await transitions.holdCommits()
+        case .attachCapture: try await transitions.attachCapture()
+        case .openWrites: try await transitions.openWrites()
+        case .closeWrites: try await transitions.closeWrites()
+        case .settle: try await transitions.settle()
+        case .releaseCommits: try await transitions.releaseCommits()
+        case .rebuild:
+            driver.inspector.comparedThrough = nil
+            try await rebuild.replaceDatabase(server, stop: driver.shutDown)
+            // Until the database is replaced, the mark is the only evidence of skipped transactions.
+            driver.inspector.skips.channelMark = nil
+            try await driver.health.forgetOldFiles()
+        case .pause: try await clock.sleep(for: timeouts.retry)
+        }
+        return .done
+    }
+
+    package func failed(_ action: DatabaseAction, _ error: any Error) -> DatabaseOutcome {
+        let reason = error.conciseDescription
+        logger.warning("database: \(action) failed: \(reason)")
+        if action == .follow { driver.health.followFailure = reason }
+        return .failed(reason: reason)
+    }
+
+    package func report(_ note: DatabaseNotice) {
+        switch note.kind {
+        case .guaranteeBroken, .diverged, .needsProvision: logger.critical("\(note.text)")
+        case .lost, .fenced, .promotionFailed, .drainFailed, .rebuildFailed:
+            logger.warning("\(note.text)")
+        case .started, .adopted, .following, .promoted, .drained, .repairing, .rebuilding, .rebuilt, .restarting:
+            logger.notice("\(note.text)")
+        }
+        history.record("database.\(note.kind.rawValue)", note.text)
+        switch note.kind {
+        case .promoted:
+            story.leads()
+            peers.sendReport()
+            completePromotion()
+        case .drainFailed: leadership.transferEnded(.notDrained(reason: note.reason))
+        case .rebuilt: rebuild.succeeded()
+        case .rebuildFailed: rebuild.failed()
+        case .following: rebuild.ineffectiveCopies.follows()
+        case .guaranteeBroken: guaranteeBroken = note.reason
+        case .started, .adopted, .lost, .fenced, .promotionFailed, .drained, .diverged, .needsProvision, .repairing,
+            .rebuilding, .restarting:
+            break
+        }
+        cluster.routingChanged()
+    }
+
+    /// What only a database that takes writes can do: make the application's account and schema if they are missing, and let the
+    /// events of the cluster run here. Both are replicated.
+    private func completePromotion() {
+        guard let control else { return }
+        let database = configuration.database
+        promotionJob.start { [self] in
+            do {
+                if let disabled = records.disabledEvents {
+                    try await control.enableEvents(except: Set(disabled))
+                }
+            } catch {
+                logger.warning("cannot enable the events of the cluster here", metadata: ["error": "\(error)"])
+            }
+            do {
+                guard let password = try configuration.databasePassword() else { return }
+                try await control.ensureApplication(
+                    user: database.user, password: password, database: database.database)
+            } catch {
+                logger.warning("cannot create the application's account", metadata: ["error": "\(error)"])
+            }
+        }
+    }
+
+}
+
+/// When a member gives up the leadership although its agent runs, because another member can do better.
+extension MariaDBBackend {
+    /// Why this member cannot complete commits; nil while it can. (I18)
+    var stall: String? {
+        let commits = "commits are stalled inside the database server; check the disks of its data and its logs"
+        return environment.logDisk.fault ?? disk?.fault
+            ?? (driver.monitor?.commits.isStalled == true ? commits : nil)
+    }
+
+    func checkLeadership() {
+        disk?.check(work: driver.monitor?.observation?.position)
+        updateMayLead()
+        resignWhenDiskIsFull()
+        leaveSlowPromotion()
+        handOverWhenDamaged()
+    }
+
+    /// A leader that may not lead hands over as soon as another member may, and its server is then fenced. If none may, as
+    /// when all disks hang, it keeps its database running.
+    package var vetoesLeadership: Bool {
+        cluster.isLeader ? stall != nil && !cluster.isPaused : environment.logDisk.isSuspect || disk?.isSuspect == true
+    }
+
+    private func updateMayLead() {
+        if cluster.isLeader, cluster.mayLead, vetoesLeadership, let stall {
+            logger.warning(
+                "giving leadership up as soon as another member can take it", metadata: ["reason": "\(stall)"])
+            history.record("resigned", stall)
+        }
+        database.reconciler.reconcile()
+    }
+
+    /// Only a follower's database can be replaced by a copy. A switchover loses nothing, and is tried until it succeeds.
+    private func handOverWhenDamaged() {
+        guard isPrimary, let damage = driver.health.repairableDamage, !cluster.isPaused,
+            clock.now >= nextHandoverForDamage,
+            let next = leadership.successor
+        else { return }
+        nextHandoverForDamage = clock.now + timeouts.damageHandover
+        let reason = "\(damage.object) is damaged on this host, and not on \(leadership.nextLeaderID(next))"
+        logger.warning("handing leadership on: \(reason)")
+        history.record("resigned", reason)
+        handle(.stepDown(target: next))
+    }
+
+    /// Commits that wait here can't be drained. Their server is fenced, as in a failover.
+    private func resignWhenDiskIsFull() {
+        guard flow.mustResign(clock.now), !cluster.isPaused, cluster.isLeader,
+            cluster.transferTarget == nil, let successor = leadership.successor,
+            peers.linkState(of: successor)?.peerObstacle.isEmpty == true
+        else { return }
+        leadership.resign("its disk is full, and that of another member is not")
+    }
+
+    /// One that was far behind when it was elected needs a while before it can lead. Another may be ready at once, such as the former
+    /// leader, whose server runs again.
+    private func leaveSlowPromotion() {
+        let committed = cluster.committed
+        guard cluster.isLeader, state == .promoting, appliedLSN < committed else {
+            return promotingSince = nil
+        }
+        let since = promotingSince ?? clock.now
+        promotingSince = since
+        guard clock.now - since > timeouts.slowPromotion, !cluster.isPaused, cluster.transferTarget == nil,
+            let next = leadership.successor, let report = cluster.recentReport(of: next), report.applied >= committed
+        else { return }
+        let reason =
+            "this host still has earlier writes to apply, and \(leadership.nextLeaderID(next)) can lead at once"
+        logger.notice("handing leadership on: \(reason)")
+        history.record("resigned", reason)
+        handle(.stepDown(target: next))
+    }
+}
+
+extension DatabaseNotice {
+    /// For the log. docs/messages.md explains these lines.
+    package var text: String {
+        let event =
+            switch kind {
+            case .started: "started the database"
+            case .adopted: "found the database running"
+            case .lost: "the database does not work"
+            case .fenced: "killing the database"
+            case .following: "the database follows the log"
+            case .promoted: "the database takes writes"
+            case .promotionFailed: "cannot make the database writable"
+            case .drained: "the database takes no more writes"
+            case .drainFailed: "cannot hand over to another member"
+            case .diverged: "the database has diverged"
+            case .needsProvision: "the database needs a copy"
+            case .guaranteeBroken: "a guarantee was broken"
+            case .repairing: "repairing the database"
+            case .rebuilding: "replacing the database by a copy"
+            case .rebuilt: "replaced the database"
+            case .rebuildFailed: "cannot replace the database by a copy"
+            case .restarting: "restarting the database"
+            }
+        return "\(event): \(reason)"
+    }
+}

@@ -1,0 +1,182 @@
+import ClusterCore
+import Jobs
+import MariaDBClient
+import Platform
+import Reconciler
+import Replication
+
+/// Starts, stops and monitors the local server's process. Rebuilds and verifications reach the database through it.
+@NodeLoop
+package final class DatabaseDriver: DatabaseComponent, LogApplier {
+    let database: LocalDatabase
+    nonisolated let server: any DatabaseServer
+    let inspector: HistoryInspector
+    let exporter: OrphanExporter
+    let health: DatabaseHealth
+    /// The monitor of the latest server process. Each start creates a new one.
+    private(set) var monitor: DatabaseMonitor?
+    /// Whether this agent found the server running as a primary: commits may wait in it for an ACK that an earlier agent owed.
+    var owesAcknowledgement = false
+
+    /// Blocks all writes on a leader that steps down, from its last transaction until it follows.
+    var barrier: WriteBarrier?
+    private var running: (any RunningServer)?
+    private var isStarting = false
+    private lazy var monitorJob = jobs.makeJob("database monitor")
+    private lazy var exitWatchJob = jobs.makeJob("database exit watch")
+
+    init(_ database: LocalDatabase) {
+        self.database = database
+        server = database.server
+        inspector = HistoryInspector(database)
+        exporter = OrphanExporter(inspector)
+        health = DatabaseHealth(inspector)
+    }
+
+    package var environment: NodeEnvironment { database.environment }
+    var isPrimary: Bool { role.state.serving == .primary }
+    package var appliedLSN: LSN { isPrimary ? cluster.committed : monitor?.applied ?? .zero }
+
+    // MARK: Starting and stopping
+
+    func start() async throws -> StartOutcome {
+        isStarting = true
+        defer { isStarting = false }
+        try await health.readErrorLog()
+        try await inspector.persistBinlogFailure()
+        let started: StartedServer
+        do {
+            started = try await server.start()
+        } catch ControlError.refusesReplicaRole(let reason) {
+            (exporter.found, exporter.failures, inspector.inspectedDoubt) = ([], nil, .unusable)
+            return .refused(reason: reason)
+        } catch ControlError.damaged(let reason) {
+            health.startFailure = reason
+            throw ControlError.damaged(reason)
+        }
+        health.startFailure = nil
+        running = started.process
+        // One that replaces a lost database is filled by a copy: the log may tell of plugins and files that are gone. The only database
+        // of a cluster has nothing but the log.
+        if started.isNew {
+            if cluster.isOnlyDatabase {
+                await records.replaced(holding: GTIDPosition())
+            } else {
+                records.flags.insert(.isBlank)
+            }
+        }
+        if !started.adopted { try await health.checkFiles() }
+        let runner = SQLRunner(server.administration, name: "administration")
+        let control = DatabaseControl(runner: runner, logger: logger)
+        database.control = control
+        startMonitoring(started.process)
+        inspector.recovery.mayLackChanges = true
+        inspector.recovery.hasStartedOnCopy = started.isCopy
+        guard started.adopted else {
+            owesAcknowledgement = false
+            return .fresh
+        }
+        owesAcknowledgement = try await control.isPrimary()
+        // It was compared before it became one, and has not been killed since.
+        inspector.recovery.mayLackChanges = !owesAcknowledgement
+        return owesAcknowledgement ? .adoptedPrimary : .adoptedReplica
+    }
+
+    func kill() async throws {
+        releaseServer()
+        try await running?.fence()
+        removeBarrier()
+        running = nil
+        // The next start tries again, and does not proceed without it.
+        try? await inspector.persistBinlogFailure()
+    }
+
+    /// Stops the server for a restart or a rebuild. A server in which commits may wait is fenced instead. (I5)
+    func shutDown() async throws {
+        stopMonitoring()
+        if let running {
+            let mustFence = await mayHoldCommits()
+            releaseServer()
+            if mustFence { try await running.fence() } else { try await running.stop() }
+        }
+        releaseServer()
+        removeBarrier()
+        running = nil
+        // Dropping the monitor resets `appliedLSN`: a database that is about to be replaced has applied nothing.
+        monitor = nil
+        health.serverShutDown()
+    }
+
+    /// Stops the reconciler and the server when the agent exits. A server in which commits may wait is fenced. (I5)
+    func stop() async throws {
+        database.reconciler.stop()
+        stopMonitoring()
+        capture.detach()
+        // A server that is still starting would otherwise be left running.
+        if isStarting { await database.reconciler.waitForAction() }
+        guard let running else { return }
+        if await mayHoldCommits() { try await running.fence() } else { try await running.stop() }
+    }
+
+    func removeBarrier() { barrier.take()?.remove() }
+
+    /// True also if the server cannot be queried.
+    private func mayHoldCommits() async -> Bool { (try? await control?.isPrimary()) ?? true }
+
+    private func releaseServer() {
+        capture.detach()
+        stopMonitoring()
+        database.control.take()?.runner.close()
+    }
+
+    private func startMonitoring(_ process: any RunningServer) {
+        stopMonitoring()
+        // The exit of an attached server is detected by the monitor alone.
+        if let process = process as? ServerProcess {
+            exitWatchJob.start { [weak self] in
+                await process.waitUntilEnded()
+                try Task.checkCancellation()
+                self?.handle(.serverLost(reason: "the server's process ended; see mariadbd.err"))
+            }
+        }
+        let monitor = DatabaseMonitor(inspector, health)
+        self.monitor = monitor
+        inspector.schemas.serverStarted()
+        monitorJob.start { try await monitor.run() }
+    }
+
+    private func stopMonitoring() {
+        exitWatchJob.cancel()
+        monitorJob.cancel()
+        inspector.schemas.serverStopping()
+        monitor?.close()
+    }
+
+    // MARK: For rebuilds and verifications
+
+    var damage: String? { health.damage }
+    var stoppedAt: String? { health.stoppedAt }
+    var hasExported: Bool { exporter.hasExported }
+    func found(_ damage: Damage) { health.found(damage) }
+    func exportOrphans() async throws { try await exporter.export() }
+
+    /// Nil while the database works, or may still prove good.
+    var doubt: Doubt? {
+        switch role.state {
+        case .needsProvision: inspector.inspectedDoubt
+        case .diverged: !hasExported ? nil : cluster.divergedAt == nil ? inspector.inspectedDoubt : .unusable
+        case .down: damage == nil ? nil : .unusable
+        case .recovering, .replica: stoppedAt == nil ? nil : .unusable
+        case .starting, .restarting, .adopted, .promoting, .primary, .draining, .fencing,
+            .rebuilding, .stopped:
+            nil
+        }
+    }
+
+    /// Lets a database that is in doubt continue as if it were complete.
+    func trust() {
+        inspector.isTrusted = true
+        handle(.trusted)
+    }
+
+}

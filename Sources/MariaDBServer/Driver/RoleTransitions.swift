@@ -1,0 +1,234 @@
+import ClusterCore
+import Config
+import Logging
+import MariaDBClient
+import MariaDBWire
+import NIOCore
+import Platform
+import Probes
+import ReplicatedLog
+import Replication
+
+/// The steps that promote the local server to primary (I3) and demote it to replica, in the order in which they run.
+@NodeLoop
+final class RoleTransitions: DatabaseComponent {
+    private let driver: DatabaseDriver
+    private let relayPort: Int
+    private let relayCredentials: Credentials
+    /// Channels that somebody has made on the leader, and that must not write while it hands over.
+    private var stoppedChannels: [String] = []
+
+    private static let pollInterval = Duration.milliseconds(5)
+
+    init(_ driver: DatabaseDriver, relayServer: BinlogServer) {
+        self.driver = driver
+        (relayPort, relayCredentials) = (relayServer.localPort, relayServer.credentials)
+    }
+
+    var database: LocalDatabase { driver.database }
+    private var inspector: HistoryInspector { driver.inspector }
+
+    // MARK: Promotion
+
+    func awaitApplied(through lsn: LSN) async throws {
+        let control = try requireControl()
+        // What this node itself proposed in this term before its server restarted counts too: a new write must not take its GTID. (I8)
+        let target = try await cluster.position(through: max(lsn, cluster.last))
+        if target.isEmpty { return }
+        var last = try await control.observe().slavePosition
+        while !Task.isCancelled {
+            let wait = try await control.runner.query("SELECT MASTER_GTID_WAIT('\(target)', 1)", deadline: .seconds(10))
+            if wait.scalar == "0" { return }
+            if let error = try await control.channelError() {
+                throw ControlError.wrongState("the replica channel: \(error)")
+            }
+            let now = try await control.observe().slavePosition
+            // A client's open transaction or lock can hold up the replica channel, and with it all writes of the cluster.
+            if now == last, try await control.waitsForLock() {
+                logger.notice(
+                    "ending the clients' connections to this follower: their locks keep it from taking over as leader")
+                try await control.disconnectClients()
+            }
+            last = now
+        }
+    }
+
+    func unfollow(through lsn: LSN) async throws {
+        let control = try requireControl()
+        let target = try await cluster.position(through: max(lsn, cluster.last))
+        if let skipped = try await inspector.skips.skippedTransaction() {
+            throw ControlError.wrongState(
+                "the database lacks \(skipped): somebody made its replica channel skip transactions")
+        }
+        try await control.unfollow()
+        var held = try await control.observe()
+        if held.slavePosition.covers(target), held.binlogPosition != target,
+            try await lacksStatementsOnly(held, target)
+        {
+            try await control.logPlaceholders(through: target, after: held.binlogPosition)
+            held = try await control.observe()
+        }
+        // Not behind, and not beyond either: that would be somebody's own write, in the place of one that the log has.
+        guard held.slavePosition.covers(target), held.binlogPosition == target else {
+            throw ControlError.wrongState(
+                "the database is not where the log is: log \(target), applied \(held.slavePosition), binlog \(held.binlogPosition)"
+            )
+        }
+        inspector.skips.channelMark = nil
+        try await inspector.schemas.updateDDLCheckpoint(control.runner)
+    }
+
+    /// Whether the binary log ends before `target` only because a replica does not log what statements did to temporary tables, or
+    /// statements that changed no rows.
+    private func lacksStatementsOnly(_ held: DatabaseObservation, _ target: GTIDPosition) async throws -> Bool {
+        let end = held.binlogPosition
+        guard target.covers(end) else { return false }
+        return try await readLog { log in
+            // Throws if the log no longer reaches back so far.
+            _ = try log.start(for: end)
+            return try log.firstTransaction(after: end, through: target, missingIn: [], withRows: true) == nil
+        }
+    }
+
+    func holdCommits() async throws {
+        try await requireControl().holdCommits(serverID: serverID, acceptance: server.acceptance)
+    }
+
+    /// A server whose commits nobody reads is killed. So a connection that fails is made once more, after everything that it needs was
+    /// set right: somebody may have changed `binlog_checksum`.
+    func attachCapture() async throws {
+        do { try await connectCapture() } catch {
+            try Task.checkCancellation()
+            logger.warning("the dump connection failed and is made once more", metadata: ["error": "\(error)"])
+            try await holdCommits()
+            try await connectCapture()
+        }
+    }
+
+    private func connectCapture() async throws {
+        let control = try requireControl()
+        // What it still reads would be read again.
+        capture.disconnect()
+        let committed = cluster.committed
+        let start = try await cluster.position(through: committed)
+        let logged = try await cluster.position(through: cluster.last)
+        var owed: SourcePosition?
+        if driver.owesAcknowledgement {
+            owed = try await lastOwnTransaction(through: committed)
+            driver.owesAcknowledgement = false
+        }
+        var dump = database.dumpConfiguration(from: start, semiSync: true)
+        dump.fragmentBytesMax = configuration.wal.maxFragmentKB << 10
+        try await capture.attach(dump, committed: owed, logged: logged)
+        var isAwaited = false
+        try await clock.wait(upTo: timeouts.semiSyncAttach, pollingEvery: Self.pollInterval) {
+            isAwaited = try await control.observe().semiSync.clients >= 1
+            return isAwaited || !capture.isAttached
+        }
+        if !isAwaited { throw ControlError.wrongState("the server does not wait for the capture's acknowledgements") }
+    }
+
+    /// The binlog coordinates of the last committed transaction that this server wrote, if its binlog still has it there.
+    private func lastOwnTransaction(through lsn: LSN) async throws -> SourcePosition? {
+        let own = serverID
+        let found = try await readLog { log -> (source: SourcePosition, end: [UInt8])? in
+            var last: (gtid: GTID, lsn: LSN)?
+            for gtid in try log.state(through: lsn).gtids where gtid.server == own {
+                if let at = try log.locate(gtid), at > last?.lsn ?? .zero { last = (gtid, at) }
+            }
+            guard let last,
+                let entry = try log.read(from: last.lsn, bytesMax: 1).flatMap({ try $0.entries() })
+                    .last(where: { $0.gtid == last.gtid }),
+                let source = entry.source
+            else { return nil }
+            return (source, Array(entry.body.readableBytesView.suffix(Self.comparedBytes)))
+        }
+        // A binlog that began anew may have reached the same place with other transactions.
+        guard let found, let binlog = server.binlog,
+            await binlog.holds(file: found.source.file, endingWith: found.end, at: found.source.offset)
+        else { return nil }
+        return found.source
+    }
+
+    /// As long as the event that ends a transaction. It has a checksum over its time and place.
+    private nonisolated static let comparedBytes = 31
+
+    func openWrites() async throws {
+        driver.removeBarrier()
+        let control = try requireControl()
+        try await control.openWrites(runsEvents: server.runsEvents)
+        try await control.startChannels(stoppedChannels)
+        stoppedChannels = []
+    }
+
+    // MARK: Demotion
+
+    func closeWrites() async throws {
+        let control = try requireControl()
+        try await control.closeWrites(clock: clock)
+        stoppedChannels = try await control.stopChannels()
+        // The next leader must learn before the handover which scheduled events are disabled.
+        await driver.monitor?.lookAtEvents()
+        peers.sendReport()
+    }
+
+    /// Blocks the writes that `read_only` allows, and waits until every transaction in the binlog is committed.
+    func settle() async throws {
+        do { driver.barrier = try await WriteBarrier(server.administration) } catch is ControlError {
+            // A client's statement blocks the global read lock.
+            try await requireControl().disconnectClients()
+            driver.barrier = try await WriteBarrier(server.administration)
+        }
+        try await awaitPendingCommits()
+        // A session may write to the binlog as it disconnects, so wait once more afterwards.
+        try await requireControl().disconnectClients(except: driver.barrier?.threadID)
+        try await awaitPendingCommits()
+    }
+
+    private func awaitPendingCommits() async throws {
+        let control = try requireControl()
+        let isDrained = try await clock.wait(upTo: timeouts.drain, pollingEvery: Self.pollInterval) {
+            let seen = try await control.observe()
+            return seen.semiSync.waitingSessions == 0 && capture.isIdle
+                && capture.capturedPosition.covers(seen.binlogPosition)
+        }
+        if isDrained { return }
+        throw ControlError.wrongState("waiting commits got no majority within \(timeouts.drain.components.seconds) s")
+    }
+
+    func releaseCommits() async throws {
+        let position = try await requireControl().observe().position
+        inspector.comparedThrough = await server.binlog?.end().map { ($0, position) }
+        try await requireControl().releaseCommits()
+        capture.detach()
+        records.ddlCheckpoint = nil
+        guard !stoppedChannels.isEmpty else { return }
+        logger.warning(
+            "this host leads no more, so its replica channels from other servers are stopped; set them up on the new leader, where gtid_slave_pos has their positions",
+            metadata: ["channels": "\(stoppedChannels.joined(separator: ", "))"])
+        stoppedChannels = []
+    }
+
+    func follow() async throws {
+        capture.detach()
+        if let barrier = driver.barrier {
+            defer { driver.removeBarrier() }
+            // Clients that wait at the barrier would write once it is gone, so they are disconnected first.
+            try await requireControl().disconnectClients(except: barrier.threadID)
+        }
+        // Asked before: what is applied from now on lies behind it.
+        let place = await server.binlog?.end()
+        let control = try requireControl()
+        let before = try await control.removeChannel()
+        // A local write since the inspection has the sequence number of the leader's next transaction. Starting after it would skip that one.
+        let local = try await readLog { log in try before.binlogState.gtids.first { try !log.contains($0) } }
+        if let local { throw ControlError.wrongState("somebody wrote to it directly (transaction \(local))") }
+        database.relay.skipped.remote = RemoteTables(try await control.remoteTables())
+        let starts = try await control.follow(
+            from: before, serverID: serverID, relayPort: relayPort,
+            user: relayCredentials.user, password: relayCredentials.password)
+        try await inspector.skips.channelStarted(at: place, from: before, starts: starts)
+        driver.health.followFailure = nil
+    }
+
+}

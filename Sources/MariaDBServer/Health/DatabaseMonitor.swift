@@ -1,0 +1,230 @@
+import ClusterCore
+import Config
+import Logging
+import MariaDBClient
+import Platform
+import Probes
+import ReplicatedLog
+import Replication
+
+/// Polls one server process twice a second: whether it responds, how far it has applied the log, whether the replica
+/// channel runs, and whether every commit waited for its quorum.
+@NodeLoop
+final class DatabaseMonitor: DatabaseComponent {
+    private let inspector: HistoryInspector
+    var database: LocalDatabase { inspector.database }
+    private let health: DatabaseHealth
+    private let runner: SQLRunner
+    /// Only asks whether the server answers at all. A poll may wait for a long time, for example behind STOP SLAVE.
+    private let ping: SQLRunner
+    private(set) lazy var applier = ApplierWatch(database)
+    private(set) lazy var commits = CommitWatch(database)
+    private(set) lazy var upkeep = ServerUpkeep(database)
+
+    private(set) var observation: DatabaseObservation?
+    private(set) var channel: ReplicaChannel?
+    /// Everything of the log through here is in the database.
+    private(set) var applied: LSN = .zero
+    private(set) var resultSettings: ResultSettings?
+    private(set) var foreignTables: [ForeignTable] = []
+    /// Of a primary: how long a lock on the whole server has kept clients from writing, in seconds.
+    private(set) var lockedSeconds = 0
+    /// What the database has held for a while, so that no crash can take it away.
+    private(set) var proven = GTIDPosition()
+    private var toProve: (since: ClusterCore.Instant, position: GTIDPosition)?
+    private var names = DatabaseRules.names
+
+    private static let queryTimeout = Duration.seconds(2)
+    private static let blockedPollsMax = 20
+
+    init(_ inspector: HistoryInspector, _ health: DatabaseHealth) {
+        self.inspector = inspector
+        self.health = health
+        runner = SQLRunner(health.server.administration, deadline: Self.queryTimeout, name: "monitor")
+        ping = SQLRunner(health.server.administration, deadline: Self.queryTimeout, name: "ping")
+    }
+
+    func close() {
+        runner.close()
+        ping.close()
+    }
+
+    /// Polls until the task is cancelled, or the server is declared lost for not responding.
+    func run() async throws {
+        let unresponsiveAfter = Duration.milliseconds(configuration.cluster.electionTimeoutMaxMs * 2)
+        var answered = clock.now
+        var blockedPolls = 0
+        for round in 0... {
+            try Task.checkCancellation()
+            do {
+                try await poll(includingTables: round % 60 == 0, includingLocks: round % 10 == 0)
+                (answered, blockedPolls) = (clock.now, 0)
+            } catch  where Task.isCancelled {
+                return
+            } catch let error where !Self.isSilence(error) {
+                answered = clock.now
+                database.warnOnce("cannot look at the database, which does answer: \(error)")
+            } catch {
+                let answers = await answersPing()
+                if Task.isCancelled { return }
+                if answers {
+                    answered = clock.now
+                } else if clock.now - answered > unresponsiveAfter {
+                    return handle(.serverLost(reason: "it has not answered for \(unresponsiveAfter): \(error)"))
+                }
+                // Each abandoned poll leaves a thread waiting in the server.
+                blockedPolls += 1
+                if !answers || blockedPolls % Self.blockedPollsMax == 0 { runner.abandon() }
+            }
+            try await clock.sleep(for: DiskWatch.interval)
+        }
+    }
+
+    private func answersPing() async -> Bool {
+        do {
+            let isOpen = try await ping.run { session throws(SQLError) in try DatabaseProbe.isBinlogOpen(session) }
+            if !isOpen { inspector.binlogClosed() }
+            return true
+        } catch {
+            ping.abandon()
+            return !Self.isSilence(error)
+        }
+    }
+
+    /// A server is killed only if it does not answer. One that refuses something lives.
+    private static func isSilence(_ error: any Error) -> Bool {
+        guard let error = error as? SQLError else { return false }
+        return switch error.kind {
+        case .server, .client, .closed, .cancelled: false
+        // Too many connections.
+        case .connect: error.errno != 1040 && error.errno != 1203
+        case .busy, .lost, .timeout: true
+        }
+    }
+
+    private func poll(includingTables: Bool, includingLocks: Bool) async throws {
+        let (isOpen, resultSettings) = try await runner.run { session throws(SQLError) in
+            (try DatabaseProbe.isBinlogOpen(session), try ResultSettings.read(session))
+        }
+        guard isOpen else { return inspector.binlogClosed() }
+        self.resultSettings = resultSettings
+        let (role, captured, known) = (database.serverRole, capture.capturedPosition, names)
+        let (account, order) = (server.agentAccount, self.role.finishedOrderID)
+        let wanted = role == .primary ? [] : upkeep.wantedPlugins
+        let place = await inspector.skips.placeForMark()
+        let upkeepWorked = upkeep.hasCompleted
+        upkeep.hasCompleted = false
+        let (seen, values, names, outcome, channels, tables, locked) = try await runner.run {
+            session throws(SQLError) in
+            var seen = try DatabaseProbe.observe(session)
+            var names = known
+            let values = try DatabaseProbe.values(session, &names)
+            // `CREATE USER` waits for its quorum with the table of accounts locked.
+            let outcome =
+                upkeepWorked || seen.semiSync.waitingSessions == 0
+                ? ServerUpkeep.Outcome(account, loading: wanted, session) : nil
+            // Nothing else is asked while commits wait: other statements could wait behind them.
+            guard seen.semiSync.waitingSessions == 0 else {
+                return (seen, values, names, outcome, nil as [ReplicaChannel]?, nil as [ForeignTable]?, nil as Int?)
+            }
+            let channels = try DatabaseProbe.replicaChannels(session)
+            // A local write that stopped the channel may have come after the first query.
+            if channels.first?.sqlFailure != nil { seen = try DatabaseProbe.observe(session) }
+            return (
+                seen, values, names, outcome, channels,
+                includingTables ? try DatabaseProbe.nonTransactionalTables(session) : nil,
+                includingLocks ? try DatabaseProbe.backupLockSeconds(session) : nil
+            )
+        }
+        self.names = names
+        if let outcome { upkeep.record(outcome, role) }
+        if let before = observation, seen.sessionOpenedAt != before.sessionOpenedAt,
+            seen.uptimeSeconds < before.uptimeSeconds
+        {
+            return handle(.serverLost(reason: "somebody else restarted it"))
+        }
+        if let tables, tables != foreignTables {
+            foreignTables = tables
+            if !tables.isEmpty { reportNonInnoDBTables(tables) }
+        }
+        if let channels { channel = channels.first }
+        if let locked { lockedSeconds = role == .primary ? locked : 0 }
+        commits.checkAcknowledged(seen.semiSync.unacknowledged)
+        let committed = cluster.committed
+        if seen.position != observation?.position || applied < committed {
+            applied = try await readLog { log in
+                try seen.position.covers(log.state(through: committed).position)
+                    ? committed : log.lastLSN(of: seen.position)
+            }
+            if role == .primary { prove(try await cluster.position(through: committed)) }
+        }
+        let isBehind = role == .replica && applied < committed
+        let hasAdvanced = seen.position != observation?.position
+        applier.recordProgress(isBehind: isBehind, hasAdvanced: hasAdvanced)
+        observation = seen
+        inspector.schemas.sync(through: seen.position)
+        try await health.readErrorLog()
+        try await applier.checkLocks(isStuck: isBehind && !hasAdvanced, runner)
+        try await commits.checkProgress(seen, role, runner)
+        if role == .primary { try await inspector.schemas.updateDDLCheckpoint(runner) }
+        health.applied(seen.slavePosition)
+        try await applier.findLocalWrite(seen, role)
+        // A local write may have made the applier skip a transaction, and the inspection looks for it after the mark.
+        if applier.localWrite == nil, role != nil { inspector.skips.moveMark(to: place, seen) }
+        if role != .primary {
+            // While the agent sets up the channel, the server still shows the error that was just repaired.
+            guard role == .replica, order != nil, order == self.role.finishedOrderID else {
+                return commits.resetAckCheck()
+            }
+            if applier.localWrite == nil { prove(seen.slavePosition) }
+        }
+        // A replica that somebody wrote to stops sooner or later. What was written is exported first.
+        if applier.localWrite == nil, let failure = channel?.sqlFailure ?? channel?.ioFailure,
+            channel?.isRunning == false
+        {
+            try await health.noteEmptiedTable(failure)
+            health.channelStopped(at: seen.slavePosition, "error \(failure.errno): \(failure.message)")
+            // The rules leave a failed channel to the driver, and would find nothing wrong.
+            if cluster.isPaused, role == .replica { return }
+        }
+        guard let role, role == database.serverRole else { return commits.resetAckCheck() }
+        if role == .primary, seen.semiSync.clients > 1 { health.stopForeignReplicas() }
+        // A replica's channel is not asked about while commits wait, which none does there.
+        if role == .replica, channels == nil { return }
+        health.compare(
+            DatabaseRules.Findings(
+                observation: seen, variables: values, channel: channel, captured: captured,
+                waitsInVain: commits.waitsInVain(seen), stray: applier.localWrite,
+                channelWasStarted: inspector.skips.channelWasStarted(seen)),
+            role)
+    }
+
+    /// Somebody may have switched one off since the last look.
+    func lookAtEvents() async {
+        do {
+            upkeep.disabledEvents = try await runner.run(DatabaseControl.disabledEvents)
+        } catch {
+            logger.warning(
+                "an event that was just switched off may run again: check SHOW EVENTS on the new leader",
+                metadata: ["error": "\(error)"])
+        }
+    }
+
+    private func prove(_ position: GTIDPosition) {
+        guard !inspector.recovery.mayLackChanges else { return }
+        if let candidate = toProve {
+            guard clock.now - candidate.since > timeouts.engineFlush else { return }
+            proven = candidate.position
+        }
+        toProve = (clock.now, position)
+    }
+
+    private func reportNonInnoDBTables(_ tables: [ForeignTable]) {
+        let names = tables.prefix(10).map(\.description).joined(separator: ", ")
+        logger.warning(
+            "tables outside InnoDB are not held back until the quorum, nor undone after a crash; convert them to InnoDB",
+            metadata: ["tables": "\(names)"])
+        history.record("database.foreignTables", names)
+    }
+
+}

@@ -1,0 +1,204 @@
+import ClusterCore
+import Logging
+import NIOPosix
+import Platform
+import Probes
+import ReplicatedLog
+import Replication
+
+/// Decides whether the log contains the database's whole history, which it must before the database may follow. (I6)
+///
+/// A database that fails the inspection is in doubt. It needs a copy, or must be trusted if there is none to be had.
+@NodeLoop
+final class HistoryInspector: DatabaseComponent {
+    let database: LocalDatabase
+    private(set) lazy var skips = SkippedTransactionDetector(database)
+    private(set) lazy var recovery = LostChangeRecovery(database)
+    let schemas: SchemaDurability
+    /// Everything in the server's binary log up to here is in the log. The server had at least `position` then.
+    var comparedThrough: (place: BinlogPlace, position: GTIDPosition)?
+    /// What the server held when it was last compared with the log.
+    private(set) var comparedState = GTIDState()
+    /// What the last inspection found, if that was neither a history that the log contains nor a failure.
+    var inspectedDoubt = Doubt.unusable
+    /// Whether the next inspection accepts the database as complete.
+    var isTrusted = false
+    var binlogFailure: BinlogFailure?
+
+    init(_ database: LocalDatabase) {
+        self.database = database
+        schemas = SchemaDurability(database)
+    }
+
+    var unlogged: UnloggedWrites { UnloggedWrites(paths: database.paths) }
+
+    func inspect() async throws -> HistoryComparison {
+        if isTrusted { try await acceptAsComplete() }
+        // Asked before: what comes behind it may be missing in the comparison.
+        let end = await server.binlog?.end()
+        let found = try await compareWithLog()
+        if case .orphans(let gtids) = found {
+            inspectedDoubt = try await holdsWholeLog() ? .unconfirmedWrites : .unusable
+            return try await inspectOwnTransactions(gtids) ?? found
+        }
+        guard case .contained = found else { return found }
+        if records.flags.contains(.predatesTrust) { return needsCopy(.missingWrites, Self.outdated) }
+        if let binlogFailure { return needsCopy(.unconfirmedWrites, binlogFailure.reason) }
+        if let skipped = try await skips.skippedTransaction() {
+            return needsCopy(.missingWrites, "somebody made its replica channel skip transactions, \(skipped) first")
+        }
+        if recovery.mayLackChanges, let trace = try await schemas.traceOfUnloggedDDL() {
+            return needsCopy(
+                .unconfirmedWrites,
+                "it was killed as the leader right after a DDL statement that MariaDB may not have logged (\(trace))")
+        }
+        if let (doubt, reason) = try await recovery.run() { return needsCopy(doubt, reason) }
+        records.flags.formIntersection([.predatesTrust])
+        records.ddlCheckpoint = nil
+        comparedThrough = end.map { ($0, comparedState.position) }
+        return found
+    }
+
+    /// The server may have logged ANALYZE TABLE or the like, which changes no rows. Without it, its history is that of the log again.
+    /// - Returns: nil if one of `orphans` may have changed a row.
+    private func inspectOwnTransactions(_ orphans: [GTID]) async throws -> HistoryComparison? {
+        guard let (place, compared) = comparedThrough, orphans.allSatisfy({ $0.server == serverID }) else { return nil }
+        // First, because any statement that is logged between `held` and the reset makes the inspection start again.
+        let skipped = try await skips.transactionDisplacedByLocalWrite()
+        let control = try requireControl()
+        let held = try await control.stopApplying()
+        guard let found = await server.binlog?.ownTransactions(of: serverID, since: place),
+            found.maintenance.isSuperset(of: orphans)
+        else { return nil }
+        guard try await readLog({ log in try found.others.allSatisfy { try log.contains($0) } }) else {
+            return nil
+        }
+        if let skipped {
+            return needsCopy(
+                .missingWrites,
+                "its applier skipped \(skipped), because a statement such as ANALYZE TABLE took that GTID")
+        }
+        if let position = try await control.forgetOwnTransactions(holding: compared, ifStill: held) {
+            // The binary log was reset, so positions in the old one mean nothing.
+            skips.channelMark = nil
+            comparedThrough = await server.binlog?.end().map { ($0.startOfFile, position) }
+            logger.notice(
+                "this follower has logged maintenance such as ANALYZE TABLE or FLUSH; no row has changed, and replication continues",
+                metadata: ["transactions": "\(found.maintenance.count)"])
+        }
+        return try await inspect()
+    }
+
+    func compareWithLog() async throws -> HistoryComparison {
+        let seen = try await requireControl().observe()
+        comparedState = GTIDState(seen.binlogState.gtids + seen.slavePosition.gtids)
+        let committed = cluster.committed
+        let proven = records.proven
+        if !seen.position.covers(proven) {
+            return needsCopy(
+                .missingWrites,
+                "its binary log was reset or replaced: it held \(proven) and now ends at '\(seen.position)'. The agent cannot know which "
+                    + "transactions the database has")
+        }
+        let found: HistoryComparison = try await readLog { log in
+            let orphans = try (seen.binlogState.gtids + seen.slavePosition.gtids).filter { try !log.contains($0) }
+            for gtid in seen.binlogState.gtids {
+                // In the log, and not known here to be committed: that will be decided in a moment.
+                if let lsn = try log.locate(gtid), lsn > committed {
+                    throw ControlError.wrongState("\(gtid) is in the log, and not known to be committed yet")
+                }
+            }
+            if !orphans.isEmpty { return .orphans(Array(Set(orphans)).sorted { $0.sequence < $1.sequence }) }
+            do {
+                _ = try log.start(for: seen.position)
+            } catch let error as WALError {
+                guard case .positionPurged = error else { throw error }
+                return .purged(reason: "\(error)")
+            }
+            return .contained
+        }
+        if case .purged(let reason) = found { return needsCopy(.unusable, reason) }
+        return found
+    }
+
+    // MARK: Doubt and trust
+
+    /// The result of an inspection after which only a copy, or ``trust()``, lets the database continue.
+    private func needsCopy(_ doubt: Doubt, _ reason: String) -> HistoryComparison {
+        inspectedDoubt = records.flags.contains(.isBlank) ? .unusable : doubt
+        return .purged(reason: reason)
+    }
+
+    /// A restart makes the inspection find that a running replica needs a copy.
+    func inspectIfOutdated() {
+        if role.state == .replica, records.flags.contains(.predatesTrust) { handle(.restart(reason: Self.outdated)) }
+    }
+
+    private static let outdated =
+        "the cluster has continued with a database that was in doubt, and this one is not a copy of it"
+
+    /// Removes every reason for doubt, so that the inspection succeeds.
+    private func acceptAsComplete() async throws {
+        let control = try requireControl()
+        let seen = try await control.observe()
+        let hasOrphans = if case .orphans = try await compareWithLog() { true } else { false }
+        if hasOrphans || !seen.position.covers(records.proven) {
+            try await control.setPosition(cluster.position(through: cluster.committed))
+        }
+        (skips.channelMark, records.ddlCheckpoint) = (nil, nil)
+        records.flags.remove(.predatesTrust)
+        records.trustedAt = cluster.committed
+        if let (doubt, reason) = try await recovery.run(isTrusted: true) { _ = needsCopy(doubt, reason) }
+        try await threads.runIfActive { [unlogged] in try unlogged.clear() }
+        (binlogFailure, recovery.mayLackChanges, isTrusted) = (nil, false, false)
+    }
+
+    /// Whether a database with orphans also has every transaction of the log.
+    private func holdsWholeLog() async throws -> Bool {
+        let held = comparedState.gtids
+        return try await readLog { log in
+            try log.state(through: log.last).position.gtids.allSatisfy { last in
+                held.contains { $0.domain == last.domain && $0.server == last.server && $0.sequence >= last.sequence }
+            }
+        }
+    }
+
+    // MARK: Binary logging that has failed
+
+    /// What the server was when it could not create its next binary log.
+    enum BinlogFailure {
+        case onPrimary, onReplica
+
+        var reason: String {
+            switch self {
+            case .onPrimary: "its binary log switched itself off, so it may hold writes that no other member has"
+            case .onReplica: "its binary log switched itself off, and has a gap"
+            }
+        }
+    }
+
+    /// MariaDB goes on committing then, without waiting for the quorum. Only a restart switches the binary log on again.
+    func binlogClosed() {
+        switch role.state {
+        case .replica, .recovering: binlogFailure = binlogFailure ?? .onReplica
+        case .adopted, .promoting, .primary, .draining:
+            binlogFailure = .onPrimary
+            handle(.guaranteeBroken(reason: BinlogFailure.onPrimary.reason))
+        case .down, .starting, .restarting, .fencing, .diverged, .needsProvision, .rebuilding, .stopped: break
+        }
+        handle(
+            .serverLost(
+                reason: "it could not create its next binary log, and has switched logging off; see its error log"))
+    }
+
+    /// Makes the suspicion outlive this agent, or learns of one from an earlier run.
+    func persistBinlogFailure() async throws {
+        let isSuspected = binlogFailure == .onPrimary
+        let isRecorded = try await threads.runIfActive { [unlogged] in
+            if isSuspected, !unlogged.areSuspected { try unlogged.suspect() }
+            return unlogged.areSuspected
+        }
+        if isRecorded { binlogFailure = .onPrimary }
+    }
+
+}

@@ -1,0 +1,224 @@
+import ClusterCore
+import Logging
+import MariaDBClient
+import MariaDBWire
+import NIOPosix
+import Platform
+import Probes
+import ReplicatedLog
+import Replication
+
+/// Makes sure that a server which was killed has everything that its binary log names.
+///
+/// It has had everything through ``DatabaseRecords/proven`` for so long that no crash takes it away. Of what came later,
+/// ``LostChanges`` knows what may be missing. The agent repeats that from its log, without a trace in the server's.
+@NodeLoop
+final class LostChangeRecovery: DatabaseComponent {
+    let database: LocalDatabase
+    /// Whether the server's binlog may contain transactions whose changes a crash has lost.
+    var mayLackChanges = true
+    /// Whether the running server is the first to start on a copy.
+    var hasStartedOnCopy = false
+
+    init(_ database: LocalDatabase) { self.database = database }
+
+    /// - Parameter isTrusted: Repeats what can be repeated, although the result is uncertain.
+    /// - Returns: why only a copy helps; nil when the server has everything.
+    func run(isTrusted: Bool = false) async throws -> (Doubt, reason: String)? {
+        guard mayLackChanges else { return nil }
+        let control = try requireControl()
+        try await dropHalfFilledTables()
+        let recent = try await transactionsInDoubt(through: control.observe().position)
+        let strangers = try await control.preparedBranches().subtracting(recent.changes.branches)
+        // `XA COMMIT … ONE PHASE` is logged like an ordinary transaction, and a killed server keeps its branch prepared.
+        // A copy has no such branch, but it may have some that were prepared before this log begins.
+        if !strangers.isEmpty, !isTrusted, !hasStartedOnCopy, try await !werePrepared(strangers) {
+            return (
+                .missingWrites, "it was killed during XA transactions, and nobody can tell whether they were committed"
+            )
+        }
+        if !recent.changes.isEmpty {
+            // An adopted server may still be applying the log.
+            _ = try await control.stopApplying()
+            let doubt = try await transactionsInDoubt(through: control.observe().position)
+            let found = try await control.lookFor(doubt.changes)
+            let plan = doubt.changes.plan(found)
+            guard plan.uncertain.isEmpty || isTrusted else {
+                // A leader confirms such a statement only after it is on disk there.
+                let isAuthor = plan.uncertain.allSatisfy { $0.server == serverID }
+                return (
+                    isAuthor ? .unconfirmedWrites : .missingWrites,
+                    "it was killed, and nobody can tell whether its last XA transactions and changes of accounts are in it"
+                )
+            }
+            let repairs = plan.repairs
+            records.halfFilledTables = doubt.changes.filledTables.filter { !found.tables.contains($0) }
+            await records.drain()
+            let replay = LogReplay(
+                server: server.administration, log: cluster.log, places: doubt.places,
+                directory: database.orphanDirectory + ".repeated")
+            do {
+                if isTrusted {
+                    for error in try await threads.runIfActive({ try replay.runWhatIsPossible(repairs) }) {
+                        logger.critical(
+                            "a confirmed change may be missing, and cannot be repeated: \(ServerMessage.withoutLiterals(error.message))"
+                        )
+                    }
+                } else {
+                    try await threads.runIfActive { try replay.run(repairs) }
+                }
+            } catch let error as SQLError {
+                guard error.kind == .server else { throw error }
+                try await dropHalfFilledTables()
+                return (
+                    .missingWrites,
+                    "it was killed, and lacks changes that are in its binary log; repeating them failed: \(ServerMessage.withoutLiterals(error.message))"
+                )
+            }
+            records.halfFilledTables = []
+            await records.drain()
+            if !repairs.isEmpty {
+                logger.notice(
+                    "the database was stopped right after changes of accounts, routines or XA transactions, and may have lost them; the agent has repeated them",
+                    metadata: ["count": "\(repairs.count)"])
+            }
+        }
+        mayLackChanges = false
+        return nil
+    }
+
+    private func dropHalfFilledTables() async throws {
+        let tables = records.halfFilledTables
+        guard !tables.isEmpty else { return }
+        try await requireControl().dropTables(tables)
+        records.halfFilledTables = []
+        await records.drain()
+    }
+
+    /// Whether the log has prepared all of them, and ended none, before the transactions in doubt.
+    private func werePrepared(_ branches: Set<String>) async throws -> Bool {
+        let proven = records.proven
+        return try await readLog { log in
+            var earlier = LostChanges()
+            try log.forEachTransaction(after: GTIDPosition(), through: proven) { entry, _ in
+                if let gtid = entry.gtid, let change = LoggedChange(entry.body) { earlier.add(change, of: gtid) }
+            }
+            return earlier.prepared(of: branches) == branches
+        }
+    }
+
+    private struct RecentChanges {
+        var changes = LostChanges()
+        /// Where the transactions begin.
+        var places: [GTID: LSN] = [:]
+    }
+
+    private func transactionsInDoubt(through held: GTIDPosition) async throws -> RecentChanges {
+        let proven = records.proven
+        let sequences = try await requireControl().sequences()
+        return try await readLog { log in
+            var doubt = RecentChanges()
+            try log.forEachTransaction(after: proven, through: held) { entry, lsn in
+                guard let gtid = entry.gtid, let change = LoggedChange(entry.body, sequences: sequences)
+                else { return }
+                doubt.changes.add(change, of: gtid)
+                doubt.places[gtid] = lsn
+            }
+            return doubt
+        }
+    }
+}
+
+extension Log {
+    /// The latest entry that holds one of the GTIDs of `position`; zero if the log has none of them.
+    func lastLSN(of position: GTIDPosition) throws -> LSN {
+        try position.gtids.compactMap { try locate($0) }.max() ?? .zero
+    }
+
+    /// Calls `body` for each transaction behind `start` and not behind `end`; for a large one with its first fragment. Begins with the first
+    /// one that is left when the log no longer reaches back to `start`.
+    func forEachTransaction(
+        after start: GTIDPosition, through end: GTIDPosition, _ body: (Entry, LSN) throws -> Void
+    ) throws {
+        var next: LSN
+        do throws(WALError) { next = try self.start(for: start) } catch {
+            guard case .positionPurged = error else { throw error }
+            next = first
+        }
+        let last = try lastLSN(of: end)
+        while next <= last {
+            for batch in try read(from: next, bytesMax: 1 << 20) where next <= last {
+                next = batch.last.next
+                guard batch.kind == .transactions || batch.kind == .fragmentFirst else { continue }
+                for (index, entry) in try batch.entries().enumerated() {
+                    guard let gtid = entry.gtid, !start.covers(gtid), end.covers(gtid) else { continue }
+                    try body(entry, batch.first + index)
+                }
+            }
+        }
+    }
+}
+
+extension DatabaseControl {
+    /// What tells whether these changes are there.
+    func lookFor(_ changes: LostChanges) async throws -> LostChanges.Found {
+        let tables = Set(changes.filledTables)
+        var found = LostChanges.Found(
+            preparedBranches: try await preparedBranches(), tables: [], completed: try await observe().slavePosition)
+        found.tables = try await runner.run { session throws(SQLError) in
+            var there: Set<TableName> = []
+            for table in tables {
+                let rows = try session.execute(
+                    "SELECT 1 FROM information_schema.TABLES WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ?",
+                    [.string(table.schema), .string(table.name)]
+                ).rows
+                if !rows.isEmpty { there.insert(table) }
+            }
+            return there
+        }
+        return found
+    }
+
+    /// As the binary log writes them: `X'7831',X'6231',7`.
+    func preparedBranches() async throws -> Set<String> {
+        try await runner.run(Self.preparedBranches)
+    }
+
+    private static func preparedBranches(_ session: SQLSession) throws(SQLError) -> Set<String> {
+        // The first answer has the lengths, the second one says in hexadecimal digits what cannot be printed.
+        let rows = try session.query("XA RECOVER").rows
+        let texts = try session.query("XA RECOVER FORMAT = 'SQL'").rows
+        var branches: Set<String> = []
+        for (row, text) in zip(rows, texts) {
+            guard row.count == 4, let format = row[0], let length = row[1].flatMap({ Int($0) }), let data = row[3],
+                let text = text.last ?? nil
+            else { continue }
+            if text.hasPrefix("X'") {
+                let parts = text.split(separator: ",")
+                branches.insert("\(parts[0]),\(parts.count > 1 ? parts[1] : "X''"),\(format)")
+            } else {
+                let digits = data.utf8.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }
+                branches.insert("X'\(digits[..<length].joined())',X'\(digits[length...].joined())',\(format)")
+            }
+        }
+        return branches
+    }
+
+    func sequences() async throws -> Set<TableName> {
+        let query = "SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE = 'SEQUENCE'"
+        let rows = try await runner.query(query, deadline: .seconds(60)).rows
+        return Set(rows.map { TableName(schema: $0[0] ?? "", name: $0[1] ?? "") })
+    }
+
+    /// On this server alone.
+    func dropTables(_ tables: [TableName]) async throws {
+        try await runner.run { session throws(SQLError) in
+            try session.query("SET SESSION sql_log_bin = 0")
+            for table in tables {
+                try session.query(
+                    "DROP TABLE IF EXISTS \(SQLSession.quoted(table.schema)).\(SQLSession.quoted(table.name))")
+            }
+            try session.query("SET SESSION sql_log_bin = 1")
+        }
+    }
+}

@@ -1,0 +1,196 @@
+import ClusterCore
+import Config
+import DataTransfer
+import Foundation
+import Logging
+import MariaDBClient
+import NIOPosix
+import Platform
+import Probes
+import Replication
+
+/// An existing server that somebody else set up (`database.managed = false`): fenced and started by the configured commands, which
+/// run through `/bin/sh`. Its settings are the administrator's; they are checked before anything is done with it.
+package struct AttachedServer: DatabaseServer, RunningServer {
+    package let administration: SQLConfiguration
+    /// Becomes its server id: Snowflake ids, GTIDs and the refill of its own transactions rest on it.
+    let number: NodeNumber
+    let startCommand: String
+    let fenceCommand: String
+    let logger: Logger
+    let threads: NIOThreadPool
+    let clock: any NodeClock
+
+    private static let startTimeout = Duration.seconds(120)
+    private static let loginInterval = Duration.milliseconds(100)
+
+    /// Returns nil if the node has a managed server, a Galera site or no database.
+    package init?(
+        _ configuration: Configuration, number: NodeNumber, clock: any NodeClock, threads: NIOThreadPool, logger: Logger
+    ) throws {
+        let database = configuration.database
+        guard !database.managed, configuration.replication.mode == .quorum, configuration.node.role.hasDatabase else {
+            return nil
+        }
+        guard let start = database.startCommand, let fence = database.fenceCommand else {
+            throw AgentError(
+                "with database.managed = false, set database.start_command and database.fence_command, for example to "
+                    + "\"systemctl start mariadb\" and \"systemctl kill -s KILL mariadb\"")
+        }
+        administration = try configuration.attachedAdministration()
+        (startCommand, fenceCommand) = (start, fence)
+        self.number = number
+        self.clock = clock
+        self.threads = threads
+        self.logger = logger
+    }
+
+    package func start() async throws -> StartedServer {
+        let adopted = await answers(threads)
+        if !adopted {
+            logger.info("starting the database", metadata: ["command": "\(startCommand)"])
+            try await shell(startCommand, key: "database.start_command")
+            let isUp = try await clock.wait(upTo: Self.startTimeout, pollingEvery: Self.loginInterval) {
+                await answers(threads)
+            }
+            guard isUp else {
+                throw ControlError.unresponsive(
+                    "database.start_command succeeded, but \(administration.address) did not answer within 120 s")
+            }
+        }
+        try await prepare()
+        return StartedServer(process: self, adopted: adopted)
+    }
+
+    /// What it holds before it is in a cluster; nil when it is empty. Starts it if it does not run.
+    package func heldTransactions() async throws -> GTIDState? {
+        _ = try await start()
+        return try await withSession(on: threads) { session in
+            let tables = try session.query(
+                """
+                SELECT COUNT(*) FROM information_schema.TABLES WHERE TABLE_TYPE = 'BASE TABLE' AND TABLE_SCHEMA NOT IN \
+                ('mysql', 'sys', 'performance_schema', 'information_schema')
+                """
+            ).scalar
+            let seen = try DatabaseProbe.observe(session)
+            if seen.position.isEmpty {
+                if tables == "0" { return nil }
+                // Its binary log is new. Members that join are told from the data by a transaction, so there must be one.
+                try session.query("CREATE DATABASE IF NOT EXISTS mysql")
+            }
+            var held = try DatabaseProbe.observe(session).binlogState
+            held.advance(to: GTIDState(seen.slavePosition.gtids))
+            return held
+        }
+    }
+
+    private func prepare() async throws {
+        try await threads.runIfActive {
+            switch AttachedServerCheck(administration: administration).run() {
+            case .notRunning(let reason), .refused(let reason): throw ControlError.unresponsive(reason)
+            case .answered(let found):
+                if let complaint = AttachedServerCheck.complaint(found, at: "\(administration.address)") {
+                    throw ControlError.wrongState(complaint)
+                }
+            }
+            let session = try SQLSession(administration)
+            defer { session.close() }
+            try session.query("SET GLOBAL server_id = \(number)")
+        }
+    }
+
+    package var errorLog: ErrorLog? { nil }
+    package var schemaFiles: SchemaFiles? { nil }
+    package var binlog: BinlogDirectory? { nil }
+    package var agentAccount: AgentAccount? { nil }
+
+    /// Nobody knows what it was before it became a replica.
+    package var acceptance: [DatabaseRules.Setting] { DatabaseRules.acceptance }
+
+    /// `event_scheduler = DISABLED` in its option file keeps them from running.
+    package var runsEvents: Bool { true }
+
+    // The agent has no access to the server's files, and does not stop it in order.
+    package func copySource(isPrimary: Bool) throws -> CopyDonor.Source { throw Self.copiesByHand }
+    package func copyReceiver() throws -> CopyReceiver { throw Self.copiesByHand }
+    package func check(_ copy: CopyBeginning) throws { throw Self.copiesByHand }
+    package func makeRoom(for copy: CopyBeginning) throws { throw Self.copiesByHand }
+    package func finishReplacing() throws { throw Self.copiesByHand }
+    package func removeReplaced() throws {}
+
+    private static let copiesByHand = ControlError.wrongState(
+        "the agent copies only servers that it runs itself (database.managed = true). For this one, follow \"Replace a database by hand\" "
+            + "in /usr/share/doc/wolfscale/docs/maintain.md")
+
+    private func shell(_ command: String, key: String) async throws {
+        try await threads.runIfActive { _ = try ChildProcess.shell(command, key: key) }
+    }
+
+    func fence() async throws {
+        try await shell(fenceCommand, key: "database.fence_command")
+        guard await !answers(threads) else {
+            throw ControlError.wrongState("database.fence_command succeeded, but the server still answers")
+        }
+    }
+
+    /// Left running: it was not the agent that set it up.
+    func stop() async throws {}
+
+}
+
+/// Whether an attached server is as the guarantee needs it. Its settings are the administrator's, so the agent touches nothing before
+/// they are right.
+package struct AttachedServerCheck {
+    package let administration: SQLConfiguration
+
+    package init(administration: SQLConfiguration) {
+        self.administration = administration
+    }
+
+    package enum Outcome {
+        /// Every requirement, met or not.
+        case answered([Requirement])
+        /// Nothing listens, or not in time; `database.start_command` may help.
+        case notRunning(String)
+        /// It answers, and not to this account.
+        case refused(String)
+    }
+
+    /// Blocks for a few seconds at most.
+    package func run() -> Outcome {
+        var configuration = administration
+        configuration.connectTimeout = .seconds(3)
+        configuration.readTimeout = .seconds(3)
+        do throws(SQLError) {
+            let session = try SQLSession(configuration)
+            defer { session.close() }
+            // The agent sets server_id itself.
+            return .answered(try RequirementCheck.run(session))
+        } catch {
+            // Errors from 2000 on are the client library's: nobody is there.
+            let isServer = error.errno > 0 && !(2_000..<3_000).contains(error.errno)
+            return isServer
+                ? .refused(
+                    "\(error). Correct database.user and database.password (or database.password_file) in the configuration; "
+                        + "the account needs all privileges on *.*")
+                : .notRunning("\(error)")
+        }
+    }
+
+    /// What stands in the way, with the lines that fix it; nil when nothing does.
+    package static func complaint(_ requirements: [Requirement], at address: String) -> String? {
+        let unmet = requirements.filter { !$0.isMet && $0.weight == .required }
+        guard !unmet.isEmpty else { return nil }
+        let list = unmet.map { "\n  \($0.sentence)" }.joined()
+        return "the settings of the server at \(address) do not keep confirmed writes safe:\(list)\n"
+            + "Put these lines under [mariadb] in its option file, restart it, and run `wolfscale validate`."
+    }
+}
+
+extension Requirement {
+    /// `sync_binlog = 1   (it has 0: a power loss may …)`
+    package var sentence: String {
+        let has = found.map { $0.isEmpty ? "nothing" : $0 } ?? "no such variable"
+        return "\(remedy)   (it has \(has): \(reason))"
+    }
+}

@@ -1,0 +1,135 @@
+import CDispatch
+import ClusterCore
+import Config
+import DataTransfer
+import Foundation
+import Glibc
+import Logging
+import MariaDBClient
+import NIOPosix
+import Platform
+import Probes
+
+/// A managed server's data as the source of a copy, and its replacement by one.
+extension ManagedServer {
+    package func copySource(isPrimary: Bool) throws -> CopyDonor.Source {
+        let options = """
+            [mariadb-backup]
+            user=\(AgentAccount.name)
+            password=\(account.password)
+            socket=\(paths.socket)
+            datadir=\(paths.data)
+            """
+        try DurableFile.write(options, to: paths.backupOptionFile)
+        return CopyDonor.Source(
+            program: try Self.findForCopies("mariadb-backup"), optionFile: paths.backupOptionFile,
+            dataDirectory: paths.data, workDirectory: paths.run, version: try version(), isPrimary: isPrimary)
+    }
+
+    package func copyReceiver() throws -> CopyReceiver {
+        CopyReceiver(
+            directory: paths.copy, backupProgram: try Self.findForCopies("mariadb-backup"),
+            unpackProgram: try Self.findForCopies("mbstream"), log: paths.run + "/copy-received.log")
+    }
+
+    package static func findForCopies(_ name: String) throws(ControlError) -> String {
+        if let path = ServerProgram.find(name) { return path }
+        throw ControlError.cannotStart("\(name) is not installed; on Debian: apt-get install mariadb-backup")
+    }
+
+    func version() throws -> String { try ServerProgram.run(try ServerProgram.require("mariadbd"), ["--version"]) }
+
+    package func check(_ copy: CopyBeginning) throws {
+        let own = try version()
+        if let theirs = ServerVersion(programOutput: copy.version), let ours = ServerVersion(programOutput: own),
+            (theirs.major, theirs.minor) > (ours.major, ours.minor)
+        {
+            throw CopyError(
+                "the donor runs MariaDB \(theirs) and this node \(ours). A copy never goes to an older series: upgrade this node, "
+                    + "or name another donor (--from)")
+        }
+        try requireReplaceable()
+        try removeLeftovers()
+        _ = try room(for: copy)
+    }
+
+    /// The copy is made beside the files, and renamed.
+    private func requireReplaceable() throws(CopyError) {
+        var (own, folder) = (stat(), stat())
+        guard stat(folderOfFiles, &folder) == 0, access(folderOfFiles, W_OK) == 0,
+            stat(paths.files, &own) != 0 || own.st_dev == folder.st_dev
+        else {
+            throw CopyError(
+                "no copy can take the place of \(paths.files): the agent must own the folder above it, on the same disk. Stop the agent, "
+                    + "move the files into a folder of their own on that disk, and make \(paths.data) a link to it")
+        }
+    }
+
+    private var folderOfFiles: String { URL(fileURLWithPath: paths.files).deletingLastPathComponent().path }
+
+    /// Half of a copy that was interrupted, and what an earlier one has replaced.
+    func removeLeftovers() throws {
+        for path in [paths.copy, paths.replaced] { try DurableFile.remove(path) }
+    }
+
+    package func makeRoom(for copy: CopyBeginning) throws {
+        guard try room(for: copy) == .insteadOfOld else { return }
+        logger.warning(
+            "there is no room for the old database beside the copy, so the old database is removed first",
+            metadata: ["path": "\(paths.files)"])
+        try DurableFile.move(paths.files, to: paths.replaced)
+        try DurableFile.remove(paths.replaced)
+    }
+
+    private func room(for copy: CopyBeginning) throws -> CopyDiskSpace {
+        try CopyDiskSpace.find(
+            dataBytes: copy.dataBytes, freeBytes: try DiskSpace(of: folderOfFiles).availableBytes,
+            oldBytes: UnloggedWrites(paths: paths).areSuspected ? 0 : DirectorySize.bytes(of: paths.files),
+            in: folderOfFiles)
+    }
+
+    /// Puts a whole copy in the place of the data. The server must be stopped. Done again at the next start if it is interrupted.
+    package func finishReplacing() throws {
+        guard CopyReceiver.mark(in: paths.copy) != nil else { return }
+        let unlogged = UnloggedWrites(paths: paths)
+        if FileManager.default.fileExists(atPath: paths.files) {
+            try DurableFile.remove(paths.replaced)
+            if unlogged.areSuspected {
+                try unlogged.keepDatabase()
+            } else {
+                try DurableFile.move(paths.files, to: paths.replaced)
+            }
+        }
+        try unlogged.clear()
+        try DurableFile.move(paths.copy, to: paths.files)
+    }
+
+    package func removeReplaced() throws {
+        guard FileManager.default.fileExists(atPath: paths.replaced) else { return }
+        try DurableFile.remove(paths.replaced)
+        logger.notice("removed the database that the copy has replaced", metadata: ["path": "\(paths.replaced)"])
+    }
+
+    /// A copied server knows what it has applied, and its own binary log is empty. As a full member it continues that history.
+    func takeOverPositionOfCopy() async throws {
+        guard let mark = CopyReceiver.mark(in: paths.data) else { return }
+        try await withSession(on: threads) { session in
+            let position: GTIDPosition
+            switch mark {
+            case .position(let recorded): position = recorded
+            case .inTable(let least):
+                guard var found = GTIDPosition(try session.query("SELECT @@global.gtid_slave_pos").scalar ?? "") else {
+                    throw ControlError.wrongState("the copy does not know its position")
+                }
+                found.advance(to: least)
+                position = found
+            }
+            // A leader does not miss it, but its copies do.
+            try DatabaseControl.makePositionTable(session)
+            try session.query("RESET MASTER")
+            try session.query("SET GLOBAL gtid_binlog_state = '\(position)'")
+            try session.query("SET GLOBAL gtid_slave_pos = '\(position)'")
+            try CopyReceiver.removeMark(in: paths.data)
+        }
+    }
+}

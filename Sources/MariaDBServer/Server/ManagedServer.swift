@@ -1,0 +1,220 @@
+import ClusterCore
+import Config
+import DataTransfer
+import Foundation
+import Logging
+import MariaDBClient
+import NIOPosix
+import Platform
+import Probes
+
+/// The mariadbd that the agent runs itself (`database.managed = true`): installed on first start, started as SLAVE, adopted again
+/// by pid file, killed when it must be fenced.
+package struct ManagedServer: DatabaseServer {
+    let options: ServerOptions
+    let account: AgentAccount
+    /// `database.user`
+    let application: String
+    let logger: Logger
+    let threads: NIOThreadPool
+    let clock: any NodeClock
+
+    package let errorLog: ErrorLog?
+    package let schemaFiles: SchemaFiles?
+
+    /// How long a server may accept connections without completing a login, if it was adopted or has just started.
+    private static let loginTimeout = (adopted: Duration.seconds(5), started: Duration.seconds(120))
+    /// When a slow start is first logged, and how often after that.
+    private static let progressDelay = (first: Duration.seconds(30), next: Duration.seconds(300))
+    private static let loginInterval = Duration.milliseconds(20)
+
+    init(
+        options: ServerOptions, account: AgentAccount, application: String, logger: Logger, threads: NIOThreadPool,
+        clock: any NodeClock
+    ) {
+        self.options = options
+        self.account = account
+        self.application = application
+        self.logger = logger
+        self.threads = threads
+        self.clock = clock
+        errorLog = ErrorLog(path: options.paths.errorLog)
+        schemaFiles = SchemaFiles(in: options.paths.data)
+    }
+
+    var paths: ServerPaths { options.paths }
+
+    package var binlog: BinlogDirectory? { BinlogDirectory(directory: paths.data, threads: threads, logger: logger) }
+    package var agentAccount: AgentAccount? { account }
+
+    package var administration: SQLConfiguration {
+        SQLConfiguration(
+            address: .unix(paths.socket), user: AgentAccount.name, password: account.password,
+            connectTimeout: .seconds(5))
+    }
+
+    package var acceptance: [DatabaseRules.Setting] {
+        DatabaseRules.acceptance.map { .init(name: $0.name, value: options.value(of: $0.name) ?? $0.value) }
+    }
+
+    package var runsEvents: Bool { ["ON", "1"].contains(options.value(of: "event_scheduler")?.uppercased() ?? "ON") }
+
+    package func start() async throws -> StartedServer { try await start(hasRolledBack: false) }
+
+    private func start(hasRolledBack: Bool, arguments: [String] = []) async throws -> StartedServer {
+        if let running = ServerProcess.adopt(pidFile: paths.pidFile, marker: paths.marker) {
+            try await makeAccountIfMissing()
+            if await isUp(running, silentMax: Self.loginTimeout.adopted) {
+                await upgradeTables(adopted: true)
+                return StartedServer(process: running, adopted: true)
+            }
+            logger.warning(
+                "the server that runs does not answer; it is killed and started again",
+                metadata: ["pid": "\(running.pid)"])
+            await running.fence()
+        }
+        let isNew = try await threads.runIfActive { try prepare() }
+        let logStart = UInt64(FileStatus(paths.errorLog)?.bytes ?? 0)
+        let process = try ServerProcess.spawn(
+            [try ServerProgram.require("mariadbd"), paths.marker] + arguments, log: paths.errorLog)
+        if await isUp(process, silentMax: Self.loginTimeout.started) {
+            let isCopy: Bool
+            do {
+                isCopy = try await threads.runIfActive { CopyReceiver.isUnused(paths.data) }
+                try await takeOverPositionOfCopy()
+            } catch {
+                // Both throw when the agent is stopping, and nobody else knows of the process yet.
+                await process.stop()
+                throw error
+            }
+            await upgradeTables(adopted: false)
+            return StartedServer(process: process, adopted: false, isNew: isNew, isCopy: isCopy)
+        }
+        if process.isRunning {
+            await process.fence()
+            throw ControlError.unresponsive("mariadbd accepted connections, but did not answer; see \(paths.errorLog)")
+        }
+        let messages = readErrorLog(from: logStart)
+        if !hasRolledBack, messages.contains(Self.preparedMessage), CopyReceiver.mark(in: paths.data) != nil {
+            try await rollBackPrepared()
+            return try await start(hasRolledBack: true)
+        }
+        let failure = Self.explain(messages, paths: paths, port: options.port)
+        guard case .refusesReplicaRole = failure, arguments.isEmpty else { throw failure }
+        // After a power cut, every member may be in this state. The server stays read-only, and what it commits now is
+        // compared with the log like everything else.
+        logger.notice("the end of the binary log cannot be undone, so the server recovers with all of it")
+        return try await start(hasRolledBack: hasRolledBack, arguments: ["--init-rpl-role=MASTER"])
+    }
+
+    /// A server that an earlier release started has no account of the agent's yet.
+    private func makeAccountIfMissing() async throws {
+        var byName = administration
+        (byName.user, byName.password) = (NSUserName(), nil)
+        try await threads.runIfActive { [byName] in
+            do throws(SQLError) {
+                try SQLSession(administration).close()
+            } catch {
+                guard error.errno == ServerErrno.accessDenied else { return }
+                do throws(SQLError) {
+                    let session = try SQLSession(byName)
+                    defer { session.close() }
+                    for statement in account.statements { try session.query(statement) }
+                } catch {
+                    // The server is started again then, which makes the account.
+                }
+            }
+        }
+    }
+
+    // MARK: Waiting
+
+    /// Waits until the server answers. Recovery after a crash can take hours, and would begin again if the server were killed. Nobody
+    /// listens meanwhile.
+    ///
+    /// - Parameter silentMax: how long it may listen without an answer.
+    private func isUp(_ process: ServerProcess, silentMax: Duration) async -> Bool {
+        let start = clock.now
+        var silentSince: ClusterCore.Instant?
+        var nextReport = start + Self.progressDelay.first
+        while process.isRunning {
+            switch await attemptLogin(threads) {
+            case .succeeded: return true
+            case .noListener: silentSince = nil
+            case .failed: silentSince = silentSince ?? clock.now
+            }
+            if let silentSince, clock.now - silentSince > silentMax { return false }
+            if clock.now > nextReport {
+                nextReport = clock.now + Self.progressDelay.next
+                logger.notice(
+                    "mariadbd is still starting; after a crash it first recovers its data, which can take long",
+                    metadata: [
+                        "seconds": "\((clock.now - start).components.seconds)", "log": "\(paths.errorLog)",
+                    ])
+            }
+            do { try await clock.sleep(for: Self.loginInterval) } catch { return false }
+        }
+        return false
+    }
+
+    private func readErrorLog(from offset: UInt64) -> String {
+        guard let file = FileHandle(forReadingAtPath: paths.errorLog) else { return "" }
+        do {
+            defer { file.closeFile() }
+            try file.seek(toOffset: offset)
+            return String(decoding: try file.read(upToCount: 256 * 1024) ?? Data(), as: UTF8.self)
+        } catch { return "" }
+    }
+
+    private static let preparedMessage = "prepared transactions! It means"
+
+    /// A copy may hold transactions that the donor was about to commit, and not the binary log that tells their fate. Its position does
+    /// not count them, so they come again from the log. The server ends when it has done this.
+    private func rollBackPrepared() async throws {
+        let arguments = [try ServerProgram.require("mariadbd"), paths.marker, "--tc-heuristic-recover=ROLLBACK"]
+        await (try ServerProcess.spawn(arguments, log: paths.errorLog)).waitUntilEnded()
+    }
+
+    /// What keeps a server with good files from starting.
+    private static let circumstances = [
+        "annot allocate memory", "innodb_buffer_pool_size", "innodb_page_size", "Unable to lock",
+        "Operating system error number 13 ", "Permission denied", "unknown variable", "unknown option",
+    ]
+
+    /// What a server says of files that are damaged or missing.
+    private static let damageMessages = [
+        preparedMessage, "corrupt", "Plugin 'InnoDB' init function returned error", "Table 'mysql.",
+        "InnoDB: Plugin initialization aborted",
+        "InnoDB: Database creation was aborted", "Failed to open log (file './", "Can't init tc log",
+        "Can't open and lock privilege tables",
+        "Aria recovery failed", "Plugin 'Aria' registration as a STORAGE ENGINE failed",
+    ]
+
+    /// Turns what the server wrote at its end into one message with a remedy.
+    static func explain(_ log: String, paths: ServerPaths, port: Int) -> ControlError {
+        let errors = log.split(separator: "\n").filter { $0.contains("[ERROR]") }.map(String.init)
+        let last = errors.first ?? log.split(separator: "\n").last.map(String.init) ?? "no message"
+        if log.contains("init-rpl-role") || log.contains("Cannot truncate") || log.contains("cannot be trimmed")
+            || log.contains("Failed to truncate")
+        {
+            return .refusesReplicaRole(last)
+        }
+        if log.contains("Address already in use") {
+            return .portInUse("port \(port) is in use by another program; set database.port to a free port (\(last))")
+        }
+        if log.contains("No space left on device") || log.contains("Disk is full") {
+            return .cannotStart("the disk is full; free room under \(paths.dataDirectory) (\(last))")
+        }
+        // InnoDB says the same of every start that fails, and a copy would fail like the files that it replaces.
+        if let reason = errors.first(where: { error in circumstances.contains(where: error.contains) }) {
+            return .cannotStart(
+                "mariadbd ended while starting: \(reason). Its files are not the cause: check database.server_options, the memory "
+                    + "and the owner of the files; see \(paths.errorLog)")
+        }
+        if damageMessages.contains(where: log.contains) {
+            return .damaged("the files of the database are damaged: \(last); see \(paths.errorLog)")
+        }
+        return .cannotStart("mariadbd ended while starting: \(last); see \(paths.errorLog)")
+    }
+
+}
