@@ -7,16 +7,17 @@ import MariaDBWire
 /// A column as the server defines it. It adds what the binlog lacks: the name, the sign and the character set.
 struct ColumnDefinition {
     package var name: String
-    /// `DATA_TYPE`, such as `int`.
+    /// The column's `DATA_TYPE` in `information_schema`, such as `int`.
     var dataType: String
-    /// `COLUMN_TYPE`, such as `int(10) unsigned`.
+    /// The column's `COLUMN_TYPE` in `information_schema`, such as `int(10) unsigned`.
     var columnType = ""
     var characterSet: String?
     var octets = 0
-    /// Virtual or stored. MariaDB 11.8 leaves such columns out of the row images of updates and deletes.
+    /// Whether the column is generated, virtual or stored. MariaDB 11.8 omits such columns from the row images of
+    /// updates and deletes.
     var isGenerated = false
 
-    /// Longer values are compared by their digest.
+    /// Values longer than this are compared by their SHA-256 digest instead of as SQL literals.
     private static let literalBytesMax = 3_072
     private static let displayedCharactersMax = 200
 
@@ -53,7 +54,7 @@ struct ColumnDefinition {
         switch value {
         case .null, .omitted: "\(quotedName) IS NULL"
         case .integer, .decimal: "\(quotedName) = \(display(value))"
-        // Compared with a number, a SET of 64 members is signed.
+        // Cast a SET to unsigned, because the server compares one with 64 members as a signed number.
         case .unsigned(let bits):
             dataType == "set" ? "CAST(\(quotedName) AS UNSIGNED) = \(bits)" : "\(quotedName) = \(bits)"
         case .float(let number): equals(.double(Double(number)))
@@ -122,7 +123,7 @@ struct ColumnDefinition {
         return members.isEmpty && number > 0 ? "\(number)" : Self.quote(members.map(\.element).joined(separator: ","))
     }
 
-    /// The members in `enum('a','it''s')`.
+    /// The values of an ENUM or SET, parsed from a column type such as `enum('a','it''s')`.
     private var members: [String] {
         var members: [String] = []
         let parts = columnType.split(separator: "'", omittingEmptySubsequences: false)

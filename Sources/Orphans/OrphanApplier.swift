@@ -7,12 +7,13 @@ import NIOCore
 /// Applies orphans at the primary in their order, each as one transaction or not at all.
 struct OrphanApplier {
     private var writer: RowChangeWriter
-    /// The rows of transactions that were not applied, by hash, with the transaction's GTID. A later change to such a row
-    /// could match its before-image by chance, and overwrite what the primary wrote.
+    /// The rows of transactions that were not applied, by hash, with the transaction's GTID. A later change to such a
+    /// row could match its before-image by chance, and overwrite what the primary wrote.
     private var blockedRows: [Int: String] = [:]
 
     private static let attemptsMax = 5
-    /// A deadlock or a failed Galera certification, a lock wait timeout, and a row that changed under a snapshot.
+    /// The errors that are retried: a deadlock or failed Galera certification, a lock wait timeout, and a row that
+    /// changed under a snapshot.
     private static let transientErrors: Set<UInt32> = [1213, 1205, 1020]
 
     init(isDryRun: Bool) { writer = RowChangeWriter(isDryRun: isDryRun) }
@@ -69,7 +70,7 @@ struct OrphanApplier {
         return OrphanOutcome(gtid: gtid, result: .applied)
     }
 
-    /// The agent's account ignores `read_only`.
+    /// Checks `read_only` explicitly, because the agent's privileged account bypasses it.
     private static func requireWritable(_ session: SQLSession) throws(SQLError) {
         guard try session.query("SELECT \(SQLSession.isReadOnly)").scalar == "0" else {
             throw SQLError(kind: .client, message: "the primary has become read-only")
@@ -113,12 +114,12 @@ struct OrphanApplier {
 
 /// Reverses orphans on the database that wrote them: the last one first, and all of them or none.
 package enum OrphanUndo {
-    /// The orphans are held in memory and undone in one transaction.
+    /// The size limit of an undo, which holds all orphans in memory and runs as one transaction.
     package static let bytesMax = 256 << 20
 
-    /// Orphans that were undone before are skipped.
+    /// Undoes the orphans, skipping any that were undone before.
     ///
-    /// - Returns: why they cannot be undone; nil when they are.
+    /// - Returns: Why they cannot be undone; nil on success.
     package static func undo(_ transactions: [ByteBuffer], isDryRun: Bool, _ session: SQLSession) throws(SQLError)
         -> String?
     {
@@ -145,7 +146,7 @@ package enum OrphanUndo {
         if let reason = transaction.obstacle { return reason }
         let digest = transaction.digest
         guard !transaction.changes.isEmpty, try OrphanLedger.undone.find([digest], session).isEmpty else { return nil }
-        // As the first row of the transaction, it also marks that as bookkeeping in later exports.
+        // The ledger row comes first, which also lets later exports recognize the undo as the agent's own transaction.
         if !writer.isDryRun { try session.query(OrphanLedger.undone.insertion(digest: digest, gtid: transaction.name)) }
         for change in transaction.changes.reversed() {
             if let refusal = try writer.write(change.inverse, session) {

@@ -9,11 +9,10 @@ import NIOCore
 package enum OrphanDisplay {
     private static let pageBytesMax = 2 << 20
 
-    /// Blocks on the disk and on the server.
+    /// Renders one page of an export. Blocks on the disk and on the server.
     ///
-    /// - Parameters:
-    ///   - first: how many transactions to skip.
-    ///   - login: of a server that knows the tables. If it does not answer, the columns are numbered.
+    /// - Parameter first: How many transactions to skip.
+    /// - Parameter login: A server that has the table definitions. If it does not respond, the columns are numbered.
     package static func page(of folder: OrphanFolder, from first: Int, login: SQLConfiguration?) throws -> OrphanPage {
         let reader = try folder.reader()
         var configuration = login
@@ -40,7 +39,7 @@ package enum OrphanDisplay {
 }
 
 extension DisplayedChange {
-    /// - Parameter table: without a matching definition, the columns are numbered.
+    /// Renders a row change for display. Without a matching table definition, the columns are numbered.
     init(_ change: RowChange, table: TableDefinition?) {
         let columns =
             table.flatMap { $0.matches(change.table) ? $0.columns : nil }
@@ -51,7 +50,7 @@ extension DisplayedChange {
             before: change.before.map(display), after: change.after.map(display))
     }
 
-    /// About how many bytes it takes as JSON.
+    /// The approximate size of the displayed change as JSON, in bytes.
     var size: Int {
         let lists: [[String]?] = [columns, before, after, current]
         return lists.flatMap { $0 ?? [] }.reduce(100) { $0 + $1.utf8.count + 4 }

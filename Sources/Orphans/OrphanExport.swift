@@ -6,13 +6,13 @@ import NIOPosix
 import Platform
 import ReplicatedLog
 
-/// Where transactions were put that one node had and the cluster has not.
+/// The location and summary of exported orphans: transactions that one node has and the cluster's log lacks.
 package struct OrphanExport: Sendable, Codable {
     package var directory: String
-    /// The transactions that were found, as far as they are known by name.
+    /// The orphans' GTIDs, separated by commas, as far as they are known.
     package var gtids: String
     package var count: Int
-    /// RFC 3339, UTC.
+    /// The time of the export in RFC 3339 format, in UTC.
     package var exportedAt: String
 
     package init(directory: String, gtids: String, count: Int, exportedAt: String) {
@@ -22,7 +22,7 @@ package struct OrphanExport: Sendable, Codable {
         self.exportedAt = exportedAt
     }
 
-    /// The last transaction of an export, as `mariadb-binlog` has named it; empty if there is no text.
+    /// The last GTID in an export's `orphans.sql`; empty if that file is missing.
     package static func lastGTIDs(in directory: String) -> [GTID] {
         guard
             let text = try? Data(contentsOf: URL(fileURLWithPath: directory + "/orphans.sql"), options: .alwaysMapped),
@@ -44,14 +44,14 @@ package struct OrphanExport: Sendable, Codable {
             next = last.next
             let entries = try batches.filter { $0.kind != .noOp && $0.kind != .membership }.flatMap { try $0.entries() }
             if entries.isEmpty { continue }
-            // Those of a large transaction have the same GTID.
+            // All fragments of a large transaction have the same GTID.
             for gtid in entries.compactMap(\.gtid) where gtids.last != gtid { gtids.append(gtid) }
             for entry in entries { writer.append(entry.body) }
-            // A fragment may end inside an event, where a file must not end.
+            // Never end a file within a fragmented transaction, because a fragment may end inside an event.
             if entries.last?.part != .first, entries.last?.part != .middle { try writer.flush() }
         }
         try writer.flush()
-        // A witness has no program that could write them as text.
+        // Decoding to SQL may fail, because a witness has no `mariadb-binlog`.
         if !writer.files.isEmpty {
             try? describe(writer.files, in: directory)
             try OrphanFolder(directory: directory).seal(shared: GTIDState())
@@ -64,18 +64,17 @@ package struct OrphanExport: Sendable, Codable {
     /// Decodes binlog files into the two SQL files of an export.
     package static func describe(_ binlogs: [String], after position: String = "", in directory: String) throws {
         let tool = try ServerProgram.require("mariadb-binlog")
-        // Strict, it fails when nothing comes after the position.
+        // In GTID strict mode, `mariadb-binlog` fails if no transaction follows the start position.
         let start = position.isEmpty ? [] : ["--skip-gtid-strict-mode", "--start-position=\(position)"]
         try ServerProgram.run(
             tool, ["--no-defaults", "--base64-output=decode-rows", "--verbose"] + start + binlogs,
             output: directory + "/orphans.sql")
         try ServerProgram.run(tool, ["--no-defaults"] + start + binlogs, output: directory + "/orphans.replay.sql")
     }
-
 }
 
-/// Reads the end of a server's binary log over a connection, as a replica does, and writes it to files. So it does not matter whether the server
-/// encrypts its own files, where they are, and which release it is.
+/// Copies the end of a server's binlog to files over a replication connection. That works whatever the server's
+/// release, file locations and binlog encryption.
 package final class OrphanReader: @unchecked Sendable {  // all state is confined to the event loop of its source
     private let skipped: GTIDPosition
     private let ended: EventLoopPromise<Void>
@@ -87,15 +86,14 @@ package final class OrphanReader: @unchecked Sendable {  // all state is confine
         self.ended = ended
     }
 
-    /// - Parameters:
-    ///   - configuration: begins behind the last transaction that is not wanted, or earlier.
-    ///   - skipped: transactions through this position are not written.
-    /// - Returns: the paths of the files.
+    /// - Parameter configuration: Starts the dump at or before the first wanted transaction.
+    /// - Parameter skipped: Transactions through this position are not written.
+    /// - Returns: The paths of the files.
     package static func read(
         _ configuration: BinlogSource.Configuration, skipping skipped: GTIDPosition = GTIDPosition(),
         to directory: String
     ) async throws -> [String] {
-        // A thread of its own, since it writes to the disk.
+        // The reader gets its own event loop, because it blocks on disk writes.
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         let loop = group.next()
         let reader = OrphanReader(directory: directory, skipped: skipped, ended: loop.makePromise())
@@ -115,7 +113,6 @@ package final class OrphanReader: @unchecked Sendable {  // all state is confine
             throw error
         }
     }
-
 }
 
 extension OrphanReader: BinlogSourceDelegate {
@@ -130,7 +127,7 @@ extension OrphanReader: BinlogSourceDelegate {
     }
 
     package func binlogSourceAlive(_ source: BinlogSource) {
-        // It has nothing more to send.
+        // A heartbeat means that the server has sent its whole binlog.
         if source.heartbeats > 0 { ended.succeed() }
     }
 

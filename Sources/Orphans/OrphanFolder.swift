@@ -164,7 +164,7 @@ package final class OrphanFileReader: @unchecked Sendable {  // its owner calls 
             guard let path = files.popFirst() else { return splitter.finish() }
             let opened = try FileHandle(forReadingFrom: URL(fileURLWithPath: path))
             guard try opened.read(upToCount: 4) == Self.magic else {
-                throw BinlogDecodingError("\(path) is no binary log")
+                throw BinlogDecodingError("\(path) is not a binary log")
             }
             file = opened
         }
@@ -176,7 +176,7 @@ package final class OrphanFileReader: @unchecked Sendable {  // its owner calls 
 /// changes their state.
 package struct OrphanManifest: Codable, Sendable {
     package var state = OrphanExportSummary.State.open
-    /// RFC 3339, UTC.
+    /// The time of the export in RFC 3339 format, in UTC.
     package var exportedAt: String
     package var transactions: Int?
     /// The files may also hold transactions that the cluster has: those through this state. Nil for an export of an
@@ -186,17 +186,17 @@ package struct OrphanManifest: Codable, Sendable {
     package var fingerprint: String?
     /// Why the export cannot be applied.
     package var obstacle: String?
-    /// Only in an export from the diverged site of a bridge.
+    /// The Galera site's positions; nil unless the export is from the diverged site of a bridge.
     package var site: Site?
 
     package struct Site: Codable, Sendable {
         /// The export has the transactions after this state.
         package var after: GTIDState
-        /// What the site held at the time of the export.
+        /// The site's GTID state at the time of the export.
         package var through: GTIDState
         /// Some orphans are missing, because their binary logs were purged.
         package var isIncomplete = false
-        /// The site has rejoined since.
+        /// Whether the site has rejoined the bridge since the export.
         package var hasRejoined = false
 
         package init(after: GTIDState, through: GTIDState, isIncomplete: Bool = false) {
@@ -219,7 +219,7 @@ package struct OrphanManifest: Codable, Sendable {
 
     static let fileName = "export.json"
 
-    /// - Returns: nil when the folder has none.
+    /// Reads the manifest of the export in `directory`; nil if it has none.
     package static func read(in directory: String) throws -> OrphanManifest? {
         guard let data = FileManager.default.contents(atPath: "\(directory)/\(fileName)") else { return nil }
         return try JSONDecoder().decode(OrphanManifest.self, from: data)

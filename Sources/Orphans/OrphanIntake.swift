@@ -10,7 +10,7 @@ import Replication
 /// The primary's part of `wolfscale orphans apply`: receives a member's orphans in chunks, and applies them.
 @NodeLoop
 package final class OrphanIntake {
-    /// One run of the command.
+    /// The state of one `wolfscale orphans apply` between its chunks.
     private final class ApplyRun: @unchecked Sendable {  // `applier` is used only on the runner's thread
         let id: String
         let runner: SQLRunner
@@ -27,18 +27,18 @@ package final class OrphanIntake {
     }
 
     private let clock: any NodeClock
-    /// By the member that sends.
+    /// The runs in progress, by the ID of the sending member.
     private var jobs: [String: ApplyRun] = [:]
 
-    /// A chunk may complete a very large transaction.
+    /// The timeout for applying one chunk is long, because a chunk may complete a very large transaction.
     nonisolated static let chunkTimeMax = Duration.seconds(3_600)
     private static let idleMax = Duration.seconds(120)
-    /// An answer must fit into a frame, even if JSON escapes every character.
+    /// Limits the row data in an answer, which must fit into a link frame even if JSON escapes every character.
     private static let displayedBytesMax = 200 << 10
 
     package init(clock: any NodeClock = SystemClock()) { self.clock = clock }
 
-    /// - Parameter login: of the database that takes writes; nil when this member has none.
+    /// - Parameter login: The login to the writable database; nil if this member has none.
     package func answer(_ request: OrphanTransfer, from member: String, login: SQLConfiguration?) async -> PeerAnswer {
         guard let login else { return .tryLater(reason: "its database takes no writes at the moment") }
         do {
@@ -58,7 +58,7 @@ package final class OrphanIntake {
     private func apply(
         _ chunk: OrphanChunk, from member: String, _ login: SQLConfiguration
     ) async throws -> [OrphanOutcome] {
-        // The job leaves the table while it works, so that no second chunk can run beside this one.
+        // Remove the run from `jobs` while it applies a chunk, so that no second chunk can run concurrently.
         let previous = jobs.removeValue(forKey: member)
         previous?.expiry?.cancel()
         guard let job = chunk.offset == 0 ? ApplyRun(chunk, login: login) : previous, job.id == chunk.job,

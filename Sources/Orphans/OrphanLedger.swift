@@ -4,12 +4,13 @@ import MariaDBClient
 import MariaDBWire
 import Platform
 
-/// A table that records orphans by their digest. A row is inserted in the same transaction as the orphan's changes, so
-/// no crash and no repetition makes them twice.
+/// A table that records orphans by their digest. Its row is inserted in the same transaction as the orphan's changes,
+/// so neither a crash nor a retry applies them twice.
 struct OrphanLedger {
-    /// At the primary. It is replicated and copied like an application's table.
+    /// The ledger of orphans applied at the primary. It is replicated and copied like an application's table.
     static let applied = OrphanLedger(table: TableName(schema: "wolfscale", name: "applied_orphans"))
-    /// At the old site of a bridge only. Copies and comparisons leave the `mysql` schema's own tables out.
+    /// The ledger of orphans undone at a bridge's former primary site. It stays local, because copies and verifications
+    /// skip the `mysql` schema's own tables.
     static let undone = OrphanLedger(table: TableName(schema: "mysql", name: "wolfscale_undone_orphans"))
 
     let table: TableName
@@ -55,7 +56,8 @@ extension LoggedTransaction {
     /// The GTID as text.
     package var name: String { gtid?.description ?? "?" }
 
-    /// Whether the agent wrote it to undo orphans, or to create one of its own tables. It is neither applied nor undone.
+    /// Whether the agent wrote this transaction to undo orphans or to create one of its own tables. Such a transaction
+    /// is neither applied nor undone.
     package var isBookkeeping: Bool {
         if changes.first?.table.name == OrphanLedger.undone.table { return true }
         guard problem == nil, changes.isEmpty, statements.count == 1 else { return false }
@@ -69,10 +71,10 @@ extension LoggedTransaction {
         changes.filter { !($0.table.name.schema == "mysql" && $0.table.name.name.hasPrefix("wolfscale_")) }
     }
 
-    /// Whether it changes anything that an application could miss.
+    /// Whether the transaction changes any application data.
     var isRelevant: Bool { !isBookkeeping && (obstacle != nil || !applicationChanges.isEmpty) }
 
-    /// Why it is more than row changes; nil when it is not.
+    /// Why the transaction cannot be applied as plain row changes; nil if it can.
     package var obstacle: String? {
         if let problem { return problem.shortened(to: 300) }
         return statements.first.map { "it is logged as a statement: \($0.shortened(to: 300))" }
@@ -81,14 +83,14 @@ extension LoggedTransaction {
 
 /// Adapts the output of `mariadb-binlog`, so that it can be executed at the current primary.
 ///
-/// The transactions get new GTIDs there: Galera refuses the old ones (error 1231), and a cluster has assigned them again.
-/// Each transaction also records itself in the ledger, so that it is not applied a second time.
+/// The transactions get new GTIDs there: Galera refuses the old ones (error 1231), and a cluster has assigned them
+/// again. Each transaction also records itself in the ledger, so that it is not applied a second time.
 enum ReplayScript {
     private static let droppedSettings = ["gtid_domain_id", "server_id", "gtid_seq_no"]
 
-    /// Does nothing when the file does not exist.
+    /// Rewrites the replay script at `path`, if it exists.
     ///
-    /// - Parameter digests: of the transactions, by GTID.
+    /// - Parameter digests: The digest of each transaction, by GTID.
     static func rewrite(_ path: String, digests: [String: String]) throws {
         guard let input = fopen(path, "re") else { return }
         defer { fclose(input) }
@@ -110,7 +112,7 @@ enum ReplayScript {
     ) {
         var (buffer, capacity): (UnsafeMutablePointer<CChar>?, Int) = (nil, 0)
         defer { free(buffer) }
-        // The transaction whose GTID event was the last event, until its first statement.
+        // The current GTID, set only between a transaction's GTID event and its first statement.
         var gtid: String?
         while case let count = getline(&buffer, &capacity, input), count > 0, let buffer {
             let first = UInt8(truncatingIfNeeded: buffer[0])

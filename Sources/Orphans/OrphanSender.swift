@@ -24,9 +24,9 @@ package struct OrphanSender {
         self.environment = environment
     }
 
-    private struct Portion: Sendable {
+    private struct TransactionBatch: Sendable {
         var events = ByteBuffer()
-        /// Of transactions that are not sent.
+        /// The outcomes of transactions that were decided locally, and are not sent.
         var outcomes: [OrphanOutcome] = []
         var isLast = false
     }
@@ -41,12 +41,12 @@ package struct OrphanSender {
         var listedBytes = 0
         while true {
             try Task.checkCancellation()
-            var portion = try await threads.runIfActive {
+            var batch = try await threads.runIfActive {
                 // An earlier release did not record which of the exported transactions the cluster has.
                 try Self.read(reader) { try manifest.shared == nil && log.contains($0) }
             }
             var outcomes: [OrphanOutcome] = []
-            while let bytes = portion.events.readBytes(length: min(Self.chunkBytesMax, portion.events.readableBytes)),
+            while let bytes = batch.events.readBytes(length: min(Self.chunkBytesMax, batch.events.readableBytes)),
                 !bytes.isEmpty
             {
                 chunk.events = Data(bytes)
@@ -56,8 +56,8 @@ package struct OrphanSender {
                 outcomes += answered
                 chunk.offset += bytes.count
             }
-            for outcome in outcomes + portion.outcomes { Self.add(outcome, to: &report, &listedBytes) }
-            if portion.isLast { return report }
+            for outcome in outcomes + batch.outcomes { Self.add(outcome, to: &report, &listedBytes) }
+            if batch.isLast { return report }
         }
     }
 
@@ -81,27 +81,29 @@ package struct OrphanSender {
         }
     }
 
-    private nonisolated static func read(_ reader: OrphanFileReader, isLogged: (GTID) throws -> Bool) throws -> Portion
+    private nonisolated static func read(_ reader: OrphanFileReader, isLogged: (GTID) throws -> Bool) throws
+        -> TransactionBatch
     {
-        var portion = Portion()
-        for _ in 0..<chunkTransactionsMax where portion.events.readableBytes < chunkBytesMax {
+        var batch = TransactionBatch()
+        for _ in 0..<chunkTransactionsMax where batch.events.readableBytes < chunkBytesMax {
             guard let events = try reader.next() else {
-                portion.isLast = true
+                batch.isLast = true
                 break
             }
             let transaction = LoggedTransaction(events)
             guard transaction.isRelevant else { continue }
             if let gtid = transaction.gtid, try isLogged(gtid) {
-                portion.outcomes.append(OrphanOutcome(gtid: transaction.name, result: .alreadyApplied))
+                batch.outcomes.append(OrphanOutcome(gtid: transaction.name, result: .alreadyApplied))
             } else if transaction.problem != nil {
-                // It may lack its last event, without which the receiver could not tell where it ends.
-                portion.outcomes.append(
+                // Do not send an undecodable transaction: it may lack its last event, so the receiver could not find
+                // its end.
+                batch.outcomes.append(
                     OrphanOutcome(gtid: transaction.name, result: .unsupported, reason: transaction.obstacle))
             } else {
-                portion.events.writeImmutableBuffer(events)
+                batch.events.writeImmutableBuffer(events)
             }
         }
-        return portion
+        return batch
     }
 
     private static func add(_ outcome: OrphanOutcome, to report: inout OrphanReport, _ listedBytes: inout Int) {

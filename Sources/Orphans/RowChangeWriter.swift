@@ -21,7 +21,7 @@ package struct RowChangeWriter {
     }
 
     /// What the changes of a dry run would have done, by hashes of keys and rows.
-    private struct Simulation {
+    private struct DryRunState {
         /// The row under each unique key; nil when it was removed.
         var rows: [Int: Int?] = [:]
         /// How many copies of a row without a key were added or removed.
@@ -35,12 +35,12 @@ package struct RowChangeWriter {
     private var serverID: UInt32 = 0
     private var packetBytesMax = 0
     private var forcesTriggers = false
-    private var committed = Simulation()
-    private var pending = Simulation()
+    private var committed = DryRunState()
+    private var pending = DryRunState()
 
     package init(isDryRun: Bool) { self.isDryRun = isDryRun }
 
-    /// Call it for each new session.
+    /// Sets the session variables for BINLOG statements, and reads the server's limits. Call it for each new session.
     package mutating func prepare(_ session: SQLSession) throws(SQLError) {
         try session.query(
             "SET SESSION time_zone = '+00:00', sql_mode = 'ALLOW_INVALID_DATES', innodb_lock_wait_timeout = 10, "
@@ -54,7 +54,7 @@ package struct RowChangeWriter {
     }
 
     mutating func begin(_ session: SQLSession) throws(SQLError) {
-        pending = Simulation()
+        pending = DryRunState()
         if !isDryRun { try session.query("START TRANSACTION") }
     }
 
@@ -111,7 +111,8 @@ package struct RowChangeWriter {
 
     // MARK: Checking
 
-    /// - Returns: the reason, and a condition for the row that is in the way.
+    /// Checks `change` against the current rows. On a conflict, returns the reason and a WHERE condition for the
+    /// conflicting row.
     private mutating func conflict(
         _ change: RowChange, _ table: TableDefinition, _ session: SQLSession
     ) throws(SQLError) -> (String, String?)? {
@@ -120,7 +121,8 @@ package struct RowChangeWriter {
             let key = table.keys(of: before).first.map { table.condition($0, before) }
             return ("the row was changed or deleted", key)
         }
-        // A real update leaves its unique keys to the server, which knows whether 'a' and 'A' are the same row.
+        // Outside a dry run, the server checks an update's unique keys, because it knows whether 'a' and 'A' collate
+        // equally.
         if let after, isDryRun || before == nil {
             for key in table.keys(of: after) where key.contains(where: { before?[$0] != after[$0] }) {
                 let condition = table.condition(key, after)
@@ -200,7 +202,7 @@ package struct RowChangeWriter {
 }
 
 extension TableDefinition {
-    /// Identifies these values of these columns within this process.
+    /// A hash of the row's values in `columns`, which is stable only within this process.
     func hash(_ columns: [Int], _ row: [LoggedValue]) -> Int {
         var hasher = Hasher()
         hasher.combine(name)

@@ -2,10 +2,10 @@ import ClusterCore
 import MariaDBClient
 import MariaDBWire
 
-/// What a server knows of a table, as far as checking and displaying its rows needs it.
+/// A table's columns, unique keys and engine, as needed to check and display its row changes.
 package struct TableDefinition {
     var name: TableName
-    /// `TABLE_TYPE`
+    /// The `TABLE_TYPE` in `information_schema`, such as `BASE TABLE`.
     var type: String
     var engine: String
     var columns: [ColumnDefinition]
@@ -41,7 +41,7 @@ package struct TableDefinition {
         key.map { columns[$0].equals(row[$0]) }.joined(separator: " AND ")
     }
 
-    /// Holds for the rows that are identical to `row`.
+    /// A WHERE condition that matches the rows identical to `row`.
     func condition(identicalTo row: [LoggedValue]) -> String {
         let key = keys(of: row).first.map { [condition($0, row)] } ?? []
         return (key + baseColumns.map { columns[$0].isIdentical(to: row[$0]) }).joined(separator: " AND ")
@@ -49,7 +49,7 @@ package struct TableDefinition {
 }
 
 /// A foreign key that deletes or changes its rows with their parent. The binlog does not record that.
-struct CascadingKey {
+struct CascadingForeignKey {
     var parent: TableName
     var child: TableName
     var parentColumns: [String]
@@ -61,9 +61,9 @@ struct CascadingKey {
 /// Reads the definitions of a server's tables, each once.
 package struct TableCatalog {
     private var tables: [TableName: TableDefinition?] = [:]
-    private var cascadingKeys: [CascadingKey]?
+    private var cascadingKeys: [CascadingForeignKey]?
 
-    /// - Returns: nil when the table does not exist.
+    /// The definition of a table, cached after the first call; nil if the table does not exist.
     package mutating func table(_ name: TableName, _ session: SQLSession) throws(SQLError) -> TableDefinition? {
         if let known = tables[name] { return known }
         let table = try Self.read(name, session)
@@ -74,7 +74,7 @@ package struct TableCatalog {
     /// The foreign keys through which changing `before` to `after` reaches other rows, with the parent's columns.
     mutating func cascades(
         in table: TableDefinition, from before: [LoggedValue], to after: [LoggedValue]?, _ session: SQLSession
-    ) throws(SQLError) -> [(key: CascadingKey, columns: [Int])] {
+    ) throws(SQLError) -> [(key: CascadingForeignKey, columns: [Int])] {
         if cascadingKeys == nil { cascadingKeys = try Self.readCascadingKeys(session) }
         return (cascadingKeys ?? []).filter { $0.parent == table.name }.compactMap { key in
             let columns = key.parentColumns.compactMap { name in
@@ -116,13 +116,13 @@ package struct TableCatalog {
             uniqueKeys: keys.filter { !$0.isEmpty }, hasTriggers: !triggers.rows.isEmpty)
     }
 
-    private static func readCascadingKeys(_ session: SQLSession) throws(SQLError) -> [CascadingKey] {
+    private static func readCascadingKeys(_ session: SQLSession) throws(SQLError) -> [CascadingForeignKey] {
         let constraints = try session.query(
             """
             SELECT CONSTRAINT_SCHEMA, TABLE_NAME, CONSTRAINT_NAME, UPDATE_RULE IN ('CASCADE', 'SET NULL') AS u, \
             DELETE_RULE IN ('CASCADE', 'SET NULL') AS d FROM information_schema.REFERENTIAL_CONSTRAINTS HAVING u OR d
             """)
-        var keys: [CascadingKey] = []
+        var keys: [CascadingForeignKey] = []
         for row in constraints.rows {
             let child = TableName(schema: row[0] ?? "", name: row[1] ?? "")
             let columns = try session.query(
@@ -135,7 +135,7 @@ package struct TableCatalog {
             ).rows
             guard let first = columns.first else { continue }
             keys.append(
-                CascadingKey(
+                CascadingForeignKey(
                     parent: TableName(schema: first[0] ?? "", name: first[1] ?? ""), child: child,
                     parentColumns: columns.compactMap { $0[2] }, childColumns: columns.compactMap { $0[3] },
                     onUpdate: row[3] == "1", onDelete: row[4] == "1"))

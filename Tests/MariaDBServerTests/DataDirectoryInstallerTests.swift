@@ -9,7 +9,7 @@ import Testing
             "max_connections=9", "init_connect='SET @a=1'", "default_time_zone=Europe/Berlin",
         ]
         #expect(
-            DataDirectoryInstaller.lasting(lines) == [
+            DataDirectoryInstaller.fileFormatOptions(lines) == [
                 "--innodb_page_size=8k", "--loose_innodb_encrypt_tables=ON", "--plugin_load_add=file_key_management",
             ])
     }

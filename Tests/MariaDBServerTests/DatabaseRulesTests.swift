@@ -8,7 +8,7 @@ import Testing
 @Suite struct DatabaseRulesTests {
     private func findings(
         _ role: DatabaseRules.ServerRole, clients: Int = 1, binlog: String = "0-1-9", slave: String = "0-1-9"
-    ) -> DatabaseRules.Findings {
+    ) -> DatabaseRules.PolledState {
         let position = GTIDPosition(binlog) ?? GTIDPosition()
         let observation = DatabaseObservation(
             version: nil, versionText: "", serverID: 1, isReadOnly: role == .replica, uptimeSeconds: 1,
@@ -21,7 +21,7 @@ import Testing
         var variables: [String: String] = [:]
         for setting in DatabaseRules.settings(role, serverID: 1) { variables[setting.name] = setting.value }
         let channel = ReplicaChannel(["Slave_IO_Running": "Yes", "Slave_SQL_Running": "Yes"])
-        return DatabaseRules.Findings(
+        return DatabaseRules.PolledState(
             observation: observation, variables: variables, channel: role == .replica ? channel : nil,
             captured: GTIDPosition("0-1-9") ?? GTIDPosition())
     }
@@ -46,7 +46,7 @@ import Testing
 
     @Test func aReplicaThatSomebodyWroteToIsNotLeftAlone() {
         var found = findings(.replica)
-        found.stray = GTID(domain: 0, server: 1, sequence: 10)
+        found.localWrite = GTID(domain: 0, server: 1, sequence: 10)
         let expected = "somebody wrote to it directly (transaction 0-1-10)"
         #expect(DatabaseRules.deviation(found, .replica, serverID: 1) == .repairable(expected))
     }

@@ -56,7 +56,7 @@ import Testing
         let folder = FileManager.default.temporaryDirectory.path + "/wolfscale-binlog-\(UUID().uuidString)"
         defer { try? FileManager.default.removeItem(atPath: folder) }
         try make(folder + "/mariadb", holding: "abcdef")
-        let found = await server(folder).holdsBinlog(file: "content", endingWith: Array(end.utf8), at: offset)
+        let found = await server(folder).binlog?.holds(file: "content", endingWith: Array(end.utf8), at: offset) == true
         #expect(found == isHeld)
     }
 

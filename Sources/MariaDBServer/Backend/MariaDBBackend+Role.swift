@@ -53,8 +53,9 @@ extension MariaDBBackend: RoleExecutor {
         case .rebuild:
             driver.inspector.comparedThrough = nil
             try await rebuild.replaceDatabase(server, stop: driver.shutDown)
-            // Until the database is replaced, the mark is the only evidence of skipped transactions.
-            driver.inspector.skips.channelMark = nil
+            // Clear the replica checkpoint only after the rebuild. Until then it is the only evidence of skipped
+            // transactions.
+            driver.inspector.skips.replicaCheckpoint = nil
             try await driver.health.forgetOldFiles()
         case .pause: try await clock.sleep(for: timeouts.retry)
         }
@@ -94,8 +95,8 @@ extension MariaDBBackend: RoleExecutor {
         cluster.routingChanged()
     }
 
-    /// What only a database that takes writes can do: make the application's account and schema if they are missing, and let the
-    /// events of the cluster run here. Both are replicated.
+    /// Enables the scheduled events on a new primary, and creates the application's account and schema if they are
+    /// missing. Both need a writable database, and are replicated.
     private func completePromotion() {
         guard let control else { return }
         let database = configuration.database
@@ -116,10 +117,9 @@ extension MariaDBBackend: RoleExecutor {
             }
         }
     }
-
 }
 
-/// When a member gives up the leadership although its agent runs, because another member can do better.
+/// Decides when a running leader hands over to a member that is in better condition.
 extension MariaDBBackend {
     /// Why this member cannot complete commits; nil while it can. (I18)
     var stall: String? {
@@ -132,12 +132,13 @@ extension MariaDBBackend {
         disk?.check(work: driver.monitor?.observation?.position)
         updateMayLead()
         resignWhenDiskIsFull()
-        leaveSlowPromotion()
+        handOverWhenPromotionIsSlow()
         handOverWhenDamaged()
     }
 
-    /// A leader that may not lead hands over as soon as another member may, and its server is then fenced. If none may, as
-    /// when all disks hang, it keeps its database running.
+    /// Whether a stall or a suspect disk makes this node ineligible. An ineligible leader hands over as soon as another
+    /// member is eligible, and its server is then fenced. If none is, as when all disks hang, its database keeps
+    /// running.
     package var vetoesLeadership: Bool {
         cluster.isLeader ? stall != nil && !cluster.isPaused : environment.logDisk.isSuspect || disk?.isSuspect == true
     }
@@ -151,7 +152,8 @@ extension MariaDBBackend {
         database.reconciler.reconcile()
     }
 
-    /// Only a follower's database can be replaced by a copy. A switchover loses nothing, and is tried until it succeeds.
+    /// Switches over from a damaged primary, because only a follower can be rebuilt. A switchover loses nothing, and is
+    /// retried until it succeeds.
     private func handOverWhenDamaged() {
         guard isPrimary, let damage = driver.health.repairableDamage, !cluster.isPaused,
             clock.now >= nextHandoverForDamage,
@@ -164,7 +166,8 @@ extension MariaDBBackend {
         handle(.stepDown(target: next))
     }
 
-    /// Commits that wait here can't be drained. Their server is fenced, as in a failover.
+    /// Resigns if this node's disk is full. Its waiting commits cannot be drained, so the server is fenced as in a
+    /// failover.
     private func resignWhenDiskIsFull() {
         guard flow.mustResign(clock.now), !cluster.isPaused, cluster.isLeader,
             cluster.transferTarget == nil, let successor = leadership.successor,
@@ -173,9 +176,9 @@ extension MariaDBBackend {
         leadership.resign("its disk is full, and that of another member is not")
     }
 
-    /// One that was far behind when it was elected needs a while before it can lead. Another may be ready at once, such as the former
-    /// leader, whose server runs again.
-    private func leaveSlowPromotion() {
+    /// Hands over if this new leader is still applying a backlog while another member, such as the restarted former
+    /// leader, is up to date.
+    private func handOverWhenPromotionIsSlow() {
         let committed = cluster.committed
         guard cluster.isLeader, state == .promoting, appliedLSN < committed else {
             return promotingSince = nil
@@ -194,7 +197,7 @@ extension MariaDBBackend {
 }
 
 extension DatabaseNotice {
-    /// For the log. docs/messages.md explains these lines.
+    /// The notice as a log line. docs/messages.md explains these lines.
     package var text: String {
         let event =
             switch kind {

@@ -9,7 +9,8 @@ import ReplicatedLog
 import Replication
 import Verification
 
-/// Says of this node's database why it does not do its job, what the agent is doing about it, and what a person can do.
+/// Reports the database's state: why it is unhealthy, what the agent is doing about it, and what an administrator can
+/// do.
 extension MariaDBBackend {
     package var state: ServingState {
         let follows = role.state == .replica || role.state == .recovering
@@ -39,7 +40,8 @@ extension MariaDBBackend {
     }
 
     package var health: Health {
-        // A load balancer must not take the only writable host away for being busy.
+        // Reaching `max_connections` is no failure here, or a load balancer would remove the only writable host for
+        // being busy.
         if let problem = fault { return .failing(reason: problem.reason) }
         return !isPrimary && cluster.isLeader ? .failing(reason: "being promoted") : .ok
     }
@@ -65,7 +67,7 @@ extension MariaDBBackend {
         return warnings
     }
 
-    /// Backups hold such a lock for a moment.
+    /// A global read lock is reported only after this many seconds, because backups hold one briefly.
     private static let lockSecondsMax = 10
 
     package var problem: MemberProblem? {
@@ -105,7 +107,7 @@ extension MariaDBBackend {
                 }
                 if earlyStart.isCatchingUp {
                     return MemberProblem(
-                        reason: "the database lacks what was written while this node was away",
+                        reason: "the database lacks what was written while this node was offline",
                         action: "fetching and applying it")
                 }
                 if driver.monitor?.applier.isBlockedForLong == true {
@@ -118,7 +120,7 @@ extension MariaDBBackend {
                 guard driver.monitor?.applier.isStalled == true else { return nil }
                 return MemberProblem(
                     reason: "the database has applied nothing for over a minute, although the log has more",
-                    action: "waiting for the transaction under way",
+                    action: "waiting for the transaction in progress",
                     advice:
                         "look for a lock or a long statement by SHOW PROCESSLIST there; if nothing holds it up, run "
                         + "`wolfscale rebuild \(identity.nodeID)`")
@@ -127,7 +129,7 @@ extension MariaDBBackend {
                 ? MemberProblem(
                     reason: deviation, action: "waiting, because repairs are paused until \(cluster.pause.until)",
                     advice: "run `wolfscale resume`")
-                : MemberProblem(reason: deviation, action: "putting it right")
+                : MemberProblem(reason: deviation, action: "repairing it")
         case .rebuilding(let reason):
             return MemberProblem(
                 reason: "the database is being replaced by a copy, because \(reason)",
@@ -140,7 +142,8 @@ extension MariaDBBackend {
                     "correct what \(configuration.node.dataDirectory)/mariadbd.err names; if the database's own files are the cause, "
                     + "run `wolfscale rebuild \(identity.nodeID)`")
         case .restarting(let reason):
-            return MemberProblem(reason: "the database is being restarted: \(reason)", action: "stopping it in order")
+            return MemberProblem(
+                reason: "the database is being restarted: \(reason)", action: "shutting it down cleanly")
         case .fencing(let reason):
             return MemberProblem(reason: "the database was killed: \(reason)", action: "starting it again")
         case .diverged(let reason):
@@ -160,7 +163,7 @@ extension MariaDBBackend {
         case .needsProvision(let reason): return rebuildable(reason)
         case .recovering:
             if let deviation = driver.health.deviation {
-                return MemberProblem(reason: deviation, action: "putting it right")
+                return MemberProblem(reason: deviation, action: "repairing it")
             }
             guard driver.stoppedAt == nil else {
                 return rebuildable("the database has stopped applying the log: \(driver.damage ?? "")")

@@ -16,7 +16,8 @@ import ReplicatedLog
 import Replication
 import WANLink
 
-/// A member's own database, and everything that is done with it.
+/// The backend of a member with one MariaDB server: connects its role changes, health checks, rebuilds and
+/// verifications to the node.
 @NodeLoop
 package final class MariaDBBackend: DatabaseBackend, DatabaseComponent {
     package let environment: NodeEnvironment
@@ -24,17 +25,17 @@ package final class MariaDBBackend: DatabaseBackend, DatabaseComponent {
     let driver: DatabaseDriver
     let transitions: RoleTransitions
     private let housekeeping: ServerHousekeeping
-    let earlyStart: EarlyStart
+    let earlyStart: EarlyReplicaStart
     let rebuild: Rebuild
     let copies: CopyServer
     let verification: ReplicaVerification
     let leadership: Leadership
     let story: ClusterEventRecorder
     let flow: FlowControl
-    /// The disk of the database; nil if the agent does not run the server.
+    /// Detects stalls of the data directory's disk; nil for an attached server.
     let disk: DiskWatch?
 
-    /// Set once a commit went through without its quorum.
+    /// The reason for the alarm, once a commit has completed without its quorum.
     var guaranteeBroken: String?
     private(set) lazy var promotionJob = jobs.makeJob("completing the promotion")
     /// Since when this node leads and its database still has to catch up.
@@ -56,7 +57,7 @@ package final class MariaDBBackend: DatabaseBackend, DatabaseComponent {
             DiskWatch(directory: $0.directory, limit: environment.configuration.stallLimit, logger: environment.logger)
         }
         housekeeping = ServerHousekeeping(database)
-        earlyStart = EarlyStart(driver)
+        earlyStart = EarlyReplicaStart(driver)
         rebuild = Rebuild(leadership.consensus, driver)
         copies = CopyServer(environment, driver)
         verification = ReplicaVerification(environment, driver, permits)
@@ -107,12 +108,11 @@ package final class MariaDBBackend: DatabaseBackend, DatabaseComponent {
     }
 
     private func saveProgress() {
-        records.note(
-            applied: appliedLSN, proven: driver.monitor?.proven ?? GTIDPosition(),
-            mark: driver.inspector.skips.channelMark)
+        records.saveProgress(
+            applied: appliedLSN, crashSafePosition: driver.monitor?.crashSafePosition ?? GTIDPosition(),
+            mark: driver.inspector.skips.replicaCheckpoint)
     }
 
-    /// Ends the managed server in order, and starts the release that is installed now. Returns when that has begun.
     package func restart() throws(AdministrationError) {
         guard configuration.database.managed else {
             throw .refused(
@@ -138,7 +138,8 @@ package final class MariaDBBackend: DatabaseBackend, DatabaseComponent {
 
     package func logAbandoned(_ export: OrphanExport) {
         driver.exporter.latest = export
-        // Once the log is cut, only this flag keeps the database from being replaced without an administrator's consent.
+        // Once the log is cut, only this flag keeps the database from being replaced without an administrator's
+        // consent.
         records.flags.insert(.hasAbandonedWrites)
     }
 
@@ -181,7 +182,7 @@ package final class MariaDBBackend: DatabaseBackend, DatabaseComponent {
         return nil
     }
 
-    /// Answers another member's proxy.
+    /// Reads the accounts named `user`, with which another member's proxy authenticates a client.
     private func accounts(named user: String) async -> PeerAnswer {
         let runner = SQLRunner(server.administration, deadline: .seconds(3), name: "accounts")
         defer { runner.close() }

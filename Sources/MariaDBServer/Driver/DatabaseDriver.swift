@@ -10,12 +10,13 @@ import Replication
 package final class DatabaseDriver: DatabaseComponent, LogApplier {
     let database: LocalDatabase
     nonisolated let server: any DatabaseServer
-    let inspector: HistoryInspector
+    let inspector: GTIDHistoryInspector
     let exporter: OrphanExporter
     let health: DatabaseHealth
     /// The monitor of the latest server process. Each start creates a new one.
     private(set) var monitor: DatabaseMonitor?
-    /// Whether this agent found the server running as a primary: commits may wait in it for an ACK that an earlier agent owed.
+    /// Whether this agent found the server running as a primary: commits may wait in it for an ACK that an earlier
+    /// agent owed.
     var owesAcknowledgement = false
 
     /// Blocks all writes on a leader that steps down, from its last transaction until it follows.
@@ -28,7 +29,7 @@ package final class DatabaseDriver: DatabaseComponent, LogApplier {
     init(_ database: LocalDatabase) {
         self.database = database
         server = database.server
-        inspector = HistoryInspector(database)
+        inspector = GTIDHistoryInspector(database)
         exporter = OrphanExporter(inspector)
         health = DatabaseHealth(inspector)
     }
@@ -56,8 +57,8 @@ package final class DatabaseDriver: DatabaseComponent, LogApplier {
         }
         health.startFailure = nil
         running = started.process
-        // One that replaces a lost database is filled by a copy: the log may tell of plugins and files that are gone. The only database
-        // of a cluster has nothing but the log.
+        // A fresh installation that replaces a lost database needs a copy, because the log may refer to plugins and
+        // files that are gone. A cluster's only database can only replay the log.
         if started.isNew {
             if cluster.isOnlyDatabase {
                 await records.replaced(holding: GTIDPosition())
@@ -77,7 +78,7 @@ package final class DatabaseDriver: DatabaseComponent, LogApplier {
             return .fresh
         }
         owesAcknowledgement = try await control.isPrimary()
-        // It was compared before it became one, and has not been killed since.
+        // An adopted primary was inspected before its promotion, and has not been killed since.
         inspector.recovery.mayLackChanges = !owesAcknowledgement
         return owesAcknowledgement ? .adoptedPrimary : .adoptedReplica
     }
@@ -87,7 +88,7 @@ package final class DatabaseDriver: DatabaseComponent, LogApplier {
         try await running?.fence()
         removeBarrier()
         running = nil
-        // The next start tries again, and does not proceed without it.
+        // If the binlog failure cannot be recorded here, the next start retries, and does not proceed without it.
         try? await inspector.persistBinlogFailure()
     }
 
@@ -160,7 +161,7 @@ package final class DatabaseDriver: DatabaseComponent, LogApplier {
     func found(_ damage: Damage) { health.found(damage) }
     func exportOrphans() async throws { try await exporter.export() }
 
-    /// Nil while the database works, or may still prove good.
+    /// Why the database's content cannot be relied on; nil while it works, or may still pass its inspection.
     var doubt: Doubt? {
         switch role.state {
         case .needsProvision: inspector.inspectedDoubt
@@ -178,5 +179,4 @@ package final class DatabaseDriver: DatabaseComponent, LogApplier {
         inspector.isTrusted = true
         handle(.trusted)
     }
-
 }

@@ -15,7 +15,7 @@ final class RoleTransitions: DatabaseComponent {
     private let driver: DatabaseDriver
     private let relayPort: Int
     private let relayCredentials: Credentials
-    /// Channels that somebody has made on the leader, and that must not write while it hands over.
+    /// Replica channels that an administrator set up on the primary, and that are stopped during a switchover.
     private var stoppedChannels: [String] = []
 
     private static let pollInterval = Duration.milliseconds(5)
@@ -26,13 +26,14 @@ final class RoleTransitions: DatabaseComponent {
     }
 
     var database: LocalDatabase { driver.database }
-    private var inspector: HistoryInspector { driver.inspector }
+    private var inspector: GTIDHistoryInspector { driver.inspector }
 
     // MARK: Promotion
 
     func awaitApplied(through lsn: LSN) async throws {
         let control = try requireControl()
-        // What this node itself proposed in this term before its server restarted counts too: a new write must not take its GTID. (I8)
+        // Also wait for entries that this node proposed in this term before its server restarted: a new write must not
+        // reuse their GTIDs. (I8)
         let target = try await cluster.position(through: max(lsn, cluster.last))
         if target.isEmpty { return }
         var last = try await control.observe().slavePosition
@@ -43,10 +44,11 @@ final class RoleTransitions: DatabaseComponent {
                 throw ControlError.wrongState("the replica channel: \(error)")
             }
             let now = try await control.observe().slavePosition
-            // A client's open transaction or lock can hold up the replica channel, and with it all writes of the cluster.
+            // A client's open transaction or lock can hold up the replica channel, and with it all writes of the
+            // cluster.
             if now == last, try await control.waitsForLock() {
                 logger.notice(
-                    "ending the clients' connections to this follower: their locks keep it from taking over as leader")
+                    "disconnecting this follower's clients: their locks keep it from taking over as leader")
                 try await control.disconnectClients()
             }
             last = now
@@ -68,38 +70,39 @@ final class RoleTransitions: DatabaseComponent {
             try await control.logPlaceholders(through: target, after: held.binlogPosition)
             held = try await control.observe()
         }
-        // Not behind, and not beyond either: that would be somebody's own write, in the place of one that the log has.
+        // The binlog must end exactly at the log's position. Anything else would be a local write in place of a logged
+        // one.
         guard held.slavePosition.covers(target), held.binlogPosition == target else {
             throw ControlError.wrongState(
-                "the database is not where the log is: log \(target), applied \(held.slavePosition), binlog \(held.binlogPosition)"
+                "the database's position differs from the log's: log \(target), applied \(held.slavePosition), binlog \(held.binlogPosition)"
             )
         }
-        inspector.skips.channelMark = nil
+        inspector.skips.replicaCheckpoint = nil
         try await inspector.schemas.updateDDLCheckpoint(control.runner)
     }
 
-    /// Whether the binary log ends before `target` only because a replica does not log what statements did to temporary tables, or
-    /// statements that changed no rows.
+    /// Whether the binary log ends before `target` only because a replica does not log what statements did to temporary
+    /// tables, or statements that changed no rows.
     private func lacksStatementsOnly(_ held: DatabaseObservation, _ target: GTIDPosition) async throws -> Bool {
         let end = held.binlogPosition
         guard target.covers(end) else { return false }
         return try await readLog { log in
-            // Throws if the log no longer reaches back so far.
+            // `log.start` throws if the position has been purged from the log.
             _ = try log.start(for: end)
-            return try log.firstTransaction(after: end, through: target, missingIn: [], withRows: true) == nil
+            return try log.firstTransaction(after: end, through: target, missingIn: [], ignoringUnlogged: true) == nil
         }
     }
 
     func holdCommits() async throws {
-        try await requireControl().holdCommits(serverID: serverID, acceptance: server.acceptance)
+        try await requireControl().holdCommits(serverID: serverID, strictness: server.strictness)
     }
 
-    /// A server whose commits nobody reads is killed. So a connection that fails is made once more, after everything that it needs was
-    /// set right: somebody may have changed `binlog_checksum`.
+    /// Connects the capture as the primary's semi-sync replica. A failure gets the server killed, so this retries once
+    /// after restoring the required settings, such as `binlog_checksum`.
     func attachCapture() async throws {
         do { try await connectCapture() } catch {
             try Task.checkCancellation()
-            logger.warning("the dump connection failed and is made once more", metadata: ["error": "\(error)"])
+            logger.warning("the dump connection failed; reconnecting", metadata: ["error": "\(error)"])
             try await holdCommits()
             try await connectCapture()
         }
@@ -107,7 +110,7 @@ final class RoleTransitions: DatabaseComponent {
 
     private func connectCapture() async throws {
         let control = try requireControl()
-        // What it still reads would be read again.
+        // Close the old dump connection first, or both connections would deliver the same transactions.
         capture.disconnect()
         let committed = cluster.committed
         let start = try await cluster.position(through: committed)
@@ -128,7 +131,8 @@ final class RoleTransitions: DatabaseComponent {
         if !isAwaited { throw ControlError.wrongState("the server does not wait for the capture's acknowledgements") }
     }
 
-    /// The binlog coordinates of the last committed transaction that this server wrote, if its binlog still has it there.
+    /// The binlog coordinates of the last committed transaction that this server wrote, if its binlog still has it
+    /// there.
     private func lastOwnTransaction(through lsn: LSN) async throws -> SourcePosition? {
         let own = serverID
         let found = try await readLog { log -> (source: SourcePosition, end: [UInt8])? in
@@ -143,14 +147,14 @@ final class RoleTransitions: DatabaseComponent {
             else { return nil }
             return (source, Array(entry.body.readableBytesView.suffix(Self.comparedBytes)))
         }
-        // A binlog that began anew may have reached the same place with other transactions.
+        // After RESET MASTER the same binlog coordinates may hold another transaction, so compare the bytes.
         guard let found, let binlog = server.binlog,
             await binlog.holds(file: found.source.file, endingWith: found.end, at: found.source.offset)
         else { return nil }
         return found.source
     }
 
-    /// As long as the event that ends a transaction. It has a checksum over its time and place.
+    /// The length of the XID event that ends a transaction. Its checksum covers its timestamp and binlog offset.
     private nonisolated static let comparedBytes = 31
 
     func openWrites() async throws {
@@ -168,7 +172,7 @@ final class RoleTransitions: DatabaseComponent {
         try await control.closeWrites(clock: clock)
         stoppedChannels = try await control.stopChannels()
         // The next leader must learn before the handover which scheduled events are disabled.
-        await driver.monitor?.lookAtEvents()
+        await driver.monitor?.refreshDisabledEvents()
         peers.sendReport()
     }
 
@@ -204,7 +208,7 @@ final class RoleTransitions: DatabaseComponent {
         records.ddlCheckpoint = nil
         guard !stoppedChannels.isEmpty else { return }
         logger.warning(
-            "this host leads no more, so its replica channels from other servers are stopped; set them up on the new leader, where gtid_slave_pos has their positions",
+            "this host is no longer the leader, so its replica channels from other servers are stopped; set them up on the new leader, where gtid_slave_pos has their positions",
             metadata: ["channels": "\(stoppedChannels.joined(separator: ", "))"])
         stoppedChannels = []
     }
@@ -216,11 +220,12 @@ final class RoleTransitions: DatabaseComponent {
             // Clients that wait at the barrier would write once it is gone, so they are disconnected first.
             try await requireControl().disconnectClients(except: barrier.threadID)
         }
-        // Asked before: what is applied from now on lies behind it.
+        // Read the binlog's end before the channel starts, so that everything it applies is logged after that point.
         let place = await server.binlog?.end()
         let control = try requireControl()
         let before = try await control.removeChannel()
-        // A local write since the inspection has the sequence number of the leader's next transaction. Starting after it would skip that one.
+        // A local write since the inspection has the sequence number of the leader's next transaction. Starting the
+        // channel after it would skip that transaction.
         let local = try await readLog { log in try before.binlogState.gtids.first { try !log.contains($0) } }
         if let local { throw ControlError.wrongState("somebody wrote to it directly (transaction \(local))") }
         database.relay.skipped.remote = RemoteTables(try await control.remoteTables())
@@ -230,5 +235,4 @@ final class RoleTransitions: DatabaseComponent {
         try await inspector.skips.channelStarted(at: place, from: before, starts: starts)
         driver.health.followFailure = nil
     }
-
 }

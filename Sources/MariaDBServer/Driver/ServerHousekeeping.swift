@@ -74,7 +74,7 @@ final class ServerHousekeeping: DatabaseComponent {
             ).rows.first ?? []
         for case (let kind, let file?) in zip(["ERROR", "SLOW", "GENERAL"], files) {
             let path = file.hasPrefix("/") ? file : directory + "/" + file
-            // A missing file was moved away, and the server still writes to it.
+            // If the log file is missing, it was moved and the server still writes to it, so it is only reopened.
             if let status = FileStatus(path, followingLinks: false) {
                 guard status.type == S_IFREG, status.bytes >= bytesMax else { continue }
                 let names = [path] + (1...filesKept).map { "\(path).\($0)" }
@@ -86,5 +86,4 @@ final class ServerHousekeeping: DatabaseComponent {
             try session.query("FLUSH LOCAL \(kind) LOGS")
         }
     }
-
 }

@@ -8,13 +8,13 @@ import Orphans
 import Platform
 
 /// A file and an offset in the binlog of a managed server.
-struct BinlogPlace: Codable, Equatable, Sendable {
+struct BinlogCoordinates: Codable, Equatable, Sendable {
     var file: String
     var offset: UInt64
     /// When the file was created, in seconds since 1970. After RESET MASTER another file has the same name.
     var begun: UInt32
 
-    var startOfFile: BinlogPlace { BinlogPlace(file: file, offset: magicBytes, begun: begun) }
+    var startOfFile: BinlogCoordinates { BinlogCoordinates(file: file, offset: magicBytes, begun: begun) }
 }
 
 private let magicBytes: UInt64 = 4
@@ -25,36 +25,37 @@ package struct BinlogDirectory: Sendable {
     let threads: NIOThreadPool
     let logger: Logger
 
-    /// Transactions with a server's own number in its binary log.
-    struct OwnTransactions: Sendable {
-        /// Those that change no rows (``MaintenanceStatement``).
+    /// The transactions in a server's binlog that carry its own server ID.
+    struct LocalTransactions: Sendable {
+        /// Maintenance statements, such as ANALYZE TABLE, which change no rows.
         var maintenance: Set<GTID> = []
-        /// A former leader also gets its earlier writes back from the log, if a crash took them away.
+        /// Transactions that may change rows. They need not be orphans: a former leader reapplies its own writes from
+        /// the log if a crash lost them.
         var others: Set<GTID> = []
     }
 
     /// The current end of the binlog; nil if there is no binlog, or it is encrypted.
-    func end() async -> BinlogPlace? {
+    func end() async -> BinlogCoordinates? {
         await read {
             guard let file = try files().last, let begun = try creationTime(of: file),
                 let size = FileStatus(path(file))?.bytes
             else { return nil }
-            return BinlogPlace(file: file, offset: max(UInt64(size), magicBytes), begun: begun)
+            return BinlogCoordinates(file: file, offset: max(UInt64(size), magicBytes), begun: begun)
         }
     }
 
-    /// Looks at what the server itself has logged from here on; nil if that cannot be read.
-    func ownTransactions(of server: UInt32, since place: BinlogPlace) async -> OwnTransactions? {
+    /// Classifies the transactions that `server` itself has logged since `place`; nil if the binlog is unreadable.
+    func ownTransactions(of server: UInt32, since place: BinlogCoordinates) async -> LocalTransactions? {
         await read {
             let files = try files().filter { $0 >= place.file }
             guard files.first == place.file else { return nil }
-            var found = OwnTransactions()
+            var found = LocalTransactions()
             var last: GTID?
             for name in files {
                 var reader = try BinlogReader(path(name), from: name == place.file ? place.offset : magicBytes)
                 while let (header, event) = try reader.next() {
                     guard header.serverID == server, header.type.isGroupEvent else { continue }
-                    // What a default value such as RAND() would use.
+                    // Skip context events, which only supply values for defaults such as RAND().
                     if [.rand, .intvar, .userVariable].contains(header.type) { continue }
                     if header.type == .gtid {
                         guard let event, let gtid = Self.gtid(header, event) else { return nil }
@@ -71,8 +72,8 @@ package struct BinlogDirectory: Sendable {
         }
     }
 
-    /// All transactions that the binary log holds from here on; nil if it began anew since, or cannot be read.
-    func transactions(since place: BinlogPlace) async -> Set<GTID>? {
+    /// The GTIDs of all transactions logged since `place`; nil if the binlog was reset since, or is unreadable.
+    func transactions(since place: BinlogCoordinates) async -> Set<GTID>? {
         await read {
             let files = try files().filter { $0 >= place.file }
             guard files.first == place.file, try creationTime(of: place.file) == place.begun else { return nil }
@@ -110,7 +111,7 @@ package struct BinlogDirectory: Sendable {
         let binlogs = files.map(path)
         try await threads.runIfActive {
             do {
-                // Only from 10.8 on, the tool can begin at a GTID.
+                // `mariadb-binlog` can start at a GTID only from MariaDB 10.8 on.
                 do { try OrphanExport.describe(binlogs, after: position, in: destination) } catch {
                     try OrphanExport.describe(binlogs.suffix(2), in: destination)
                     logger.error(
@@ -126,7 +127,7 @@ package struct BinlogDirectory: Sendable {
         }
     }
 
-    /// Without an answer, for example because the binlog is encrypted, a copy repairs what could have been repaired without one.
+    /// Reads the binlog on a pool thread; nil on failure, as with encryption. Callers then fall back to a rebuild.
     private func read<Value: Sendable>(_ body: @escaping @Sendable () throws -> Value?) async -> Value? {
         do { return try await threads.runIfActive(body) } catch {
             logger.info("the binary log can't be read", metadata: ["error": "\(error)"])
@@ -140,7 +141,7 @@ package struct BinlogDirectory: Sendable {
         return GTIDEvent(header: header, body: body)?.gtid
     }
 
-    /// When a file was begun; nil if it is encrypted, or has no event yet.
+    /// When a binlog file was created; nil if it is encrypted, or has no event yet.
     private func creationTime(of file: String) throws -> UInt32? {
         var reader = try BinlogReader(path(file), from: magicBytes)
         guard let (description, _) = try reader.next() else { return nil }
@@ -191,7 +192,7 @@ private struct BinlogReader {
         return (header, nil)
     }
 
-    /// Returns false at the end of the file.
+    /// Reads until `count` bytes are buffered. Returns false at the end of the file.
     private mutating func fill(_ count: Int) throws -> Bool {
         while buffer.readableBytes < count {
             guard let more = try file.read(upToCount: Self.pieceBytes), !more.isEmpty else { return false }

@@ -3,7 +3,7 @@ import Foundation
 import Glibc
 import Platform
 
-/// Makes the files of a new database, as the server that will use them needs them.
+/// Creates a new data directory with `mariadb-install-db`, matching the options of the server that will use it.
 package struct DataDirectoryInstaller {
     let directory: String
     let temporary: String
@@ -17,8 +17,8 @@ package struct DataDirectoryInstaller {
         self.options = options
     }
 
-    /// Beginnings of the options that decide about files for good, or without which the server cannot read them.
-    private static let lasting = [
+    /// Prefixes of the server options that fix the file format at installation, or are needed to read the files.
+    private static let fileFormatOptions = [
         "innodb_page_size", "innodb_data_file_path", "innodb_undo_", "innodb_checksum_algorithm", "innodb_encrypt",
         "lower_case_table_names", "aria_encrypt", "aria_log_", "plugin_load", "plugin_dir", "file_key_management",
         "hashicorp_key_management", "aws_key_management",
@@ -29,27 +29,30 @@ package struct DataDirectoryInstaller {
         var arguments = [
             "--no-defaults", "--datadir=\(directory)", "--auth-root-authentication-method=socket",
             "--auth-root-socket-user=root",
-            // A server that starts deletes all temporary tables in that folder, those of other servers on the host too.
+            // Use a private tmpdir: a starting server deletes all temporary tables there, including those of other
+            // servers.
             "--tmpdir=\(temporary)",
             "--skip-test-db", "--skip-name-resolve",
         ]
-        // Without `--rpm`, `--user` also takes over the host's PAM helper, which breaks PAM logins at other servers on the host.
+        // Without `--rpm`, `--user` also takes over the host's PAM helper, which breaks PAM logins at other servers on
+        // the host.
         if let user = options.user { arguments += ["--user=\(user)", "--rpm"] }
-        try ServerProgram.run(try ServerProgram.require("mariadb-install-db"), arguments + Self.lasting(options.extra))
+        try ServerProgram.run(
+            try ServerProgram.require("mariadb-install-db"), arguments + Self.fileFormatOptions(options.extra))
         if Self.needsTimeZones(options.value(of: "default_time_zone")) { try fillTimeZones() }
     }
 
-    static func lasting(_ lines: [String]) -> [String] {
-        lines.map(OptionLine.init(_:)).filter { lasting.contains(where: $0.name.hasPrefix) }.map(\.argument)
+    static func fileFormatOptions(_ lines: [String]) -> [String] {
+        lines.map(OptionLine.init(_:)).filter { fileFormatOptions.contains(where: $0.name.hasPrefix) }.map(\.argument)
     }
 
-    /// `SYSTEM` and offsets as `+01:00` need no tables.
+    /// Whether `zone` needs the time zone tables. `SYSTEM` and offsets such as `+01:00` do not.
     static func needsTimeZones(_ zone: String?) -> Bool {
         guard let first = zone?.trimmingCharacters(in: ["'", "\""]).first else { return false }
         return first.isLetter && zone?.uppercased() != "SYSTEM"
     }
 
-    /// A server does not start in a time zone that its tables lack.
+    /// Loads the time zone tables, because a server does not start with a default time zone that they lack.
     private func fillTimeZones() throws {
         let statements = directory + ".time-zones.sql"
         defer { unlink(statements) }
@@ -65,33 +68,34 @@ package struct DataDirectoryInstaller {
             "--tmpdir=\(temporary)",
         ]
         if let user = options.user { arguments.append("--user=\(user)") }
-        let child = try ChildProcess.spawn(arguments + Self.lasting(options.extra), log: log, input: Descriptor(input))
+        let child = try ChildProcess.spawn(
+            arguments + Self.fileFormatOptions(options.extra), log: log, input: Descriptor(input))
         guard ChildProcess.wait(for: child) == 0 else {
             throw ControlError.cannotStart("the time zones could not be loaded; see \(log)")
         }
     }
 }
 
-/// Moves the files of a server whose data stays on its disk into a folder of their own. Copies of other members' data are made beside
-/// them, and neither a mount point nor a folder of root's has a place for that.
+/// Moves the files of an adopted server that stay on their own disk into a subdirectory. A rebuild creates its copy
+/// beside the data directory, which is impossible beside a mount point or in a directory owned by root.
 package enum OwnDisk {
-    // No schema has a folder with a hyphen in its name.
+    // The hyphen avoids a clash with a schema, whose directory names never contain one.
     private static let name = "wolfscale-data"
 
-    /// - Returns: where the files are now.
+    /// Moves the contents of `directory` into the subdirectory, and returns its path.
     package static func moveDown(_ directory: String) throws -> String {
         let files = FileManager.default
         let folder = directory + "/" + name
         let found = try files.contentsOfDirectory(atPath: directory)
         try DurableFile.makeDirectory(folder)
-        // That one belongs to the file system.
+        // `lost+found` belongs to the file system, and stays.
         for entry in found where entry != "lost+found" {
             try DurableFile.move(directory + "/" + entry, to: folder + "/" + entry)
         }
         return folder
     }
 
-    /// Undoes it; does nothing where nothing was moved.
+    /// Moves the files back out of the subdirectory, if it exists.
     package static func moveUp(_ directory: String) throws {
         let files = FileManager.default
         let folder = directory + "/" + name

@@ -3,17 +3,19 @@ import Glibc
 import Platform
 import Synchronization
 
-/// Follows a server's error log, the only place where MariaDB reports damage that a client or a background thread ran into.
+/// Follows a server's error log, the only place where MariaDB reports damage that a client or a background thread ran
+/// into.
 package final class ErrorLog: Sendable {
-    enum Finding: Equatable, Sendable {
+    enum LoggedProblem: Equatable, Sendable {
         /// The server could not create its next binary log, and commits without one.
         case binlogClosed
         case damage(Damage)
-        /// The server could not load this `.frm` file. It also reports that for intact files, so it is no proof of damage.
+        /// The server could not load this `.frm` file. It also reports that for intact files, so it is no proof of
+        /// damage.
         case unloadedDefinition(file: String)
     }
 
-    private struct Cursor {
+    private struct ReadPosition {
         var inode: ino_t?
         var offset: UInt64?
         /// False during crash recovery, which reports torn pages that it then repairs.
@@ -21,18 +23,18 @@ package final class ErrorLog: Sendable {
     }
 
     private let path: String
-    private let cursor = Mutex(Cursor())
+    private let cursor = Mutex(ReadPosition())
 
     private static let readBytesMax: UInt64 = 4 << 20
     private static let readyMessage = "ready for connections"
 
     init(path: String) { self.path = path }
 
-    /// What the server has reported since the last call. The first call covers its last run. Blocks.
-    func readFindings() -> [Finding] {
+    /// The problems logged since the last call. The first call covers the server's latest run. Blocks.
+    func readFindings() -> [LoggedProblem] {
         cursor.withLock { cursor in
             guard let status = FileStatus(path) else { return [] }
-            var findings: [Finding] = []
+            var findings: [LoggedProblem] = []
             if let inode = cursor.inode, inode != status.inode {
                 findings = read(rotatedPath, &cursor)
                 cursor.offset = 0
@@ -44,7 +46,7 @@ package final class ErrorLog: Sendable {
 
     private var rotatedPath: String { path + ".1" }
 
-    private func read(_ path: String, _ cursor: inout Cursor) -> [Finding] {
+    private func read(_ path: String, _ cursor: inout ReadPosition) -> [LoggedProblem] {
         guard let file = FileHandle(forReadingAtPath: path), let size = try? file.seekToEnd() else { return [] }
         defer { try? file.close() }
         guard size != cursor.offset else { return [] }
@@ -67,15 +69,16 @@ package final class ErrorLog: Sendable {
         }
     }
 
-    /// How messages about a damaged file begin, up to its name, and what must follow.
+    /// The messages that report a damaged file: the prefix before the file name, and text that must also occur.
     private static let damageMessages = [
         ("InnoDB: File '", "is corrupted"), ("InnoDB: Failed to read page ", "is corrupted"),
         ("InnoDB: Database page corruption", ""), ("InnoDB: Could not find a valid tablespace file for ", ""),
         ("mariadbd: Incorrect information in file: '", ".frm'"),
     ]
 
-    /// Only the beginning of an error counts, because warnings and the rest of a line may quote what a client sent.
-    static func finding(in line: String) -> Finding? {
+    /// Parses one line of the error log. Only the beginning of an error counts, because warnings and the rest of a line
+    /// may quote client input.
+    static func finding(in line: String) -> LoggedProblem? {
         guard let level = line.firstIndex(of: "["), line[level...].hasPrefix("[ERROR] ") else { return nil }
         let message = line[level...].dropFirst("[ERROR] ".count)
         if message.hasPrefix("Could not "), message.contains("Turning logging off") { return .binlogClosed }
@@ -98,12 +101,10 @@ package struct Damage: Equatable, Sendable {
     /// `schema.table`, or the name of a file that belongs to no table.
     var object: String
     var reason: String
-
 }
 
 extension Damage {
-
-    /// - Parameter file: As `./shop/orders#P#p1.ibd`.
+    /// Derives the damaged object's name from a path such as `./shop/orders#P#p1.ibd`.
     init(file: String, reason: String) {
         let names = file.split(separator: "/").filter { $0 != "." }.suffix(2).map {
             $0.prefix { $0 != "." && $0 != "#" }
@@ -118,11 +119,12 @@ struct DamageList: Sendable {
     /// Objects for whose damage the database was replaced, and when that damage was last seen.
     private(set) var replacedFor: [String: Date]
 
-    /// Damage that nobody has run into for so long has been fixed, or the daily comparison would have found it.
+    /// Damage that has not been seen for this long counts as fixed; otherwise the daily verification would have found
+    /// it.
     private static let lifetime: TimeInterval = 25 * 3_600
     /// Damage that returns within this time came with the copy, so another copy would not help.
     private static let recurrence: TimeInterval = 7 * 86_400
-    /// Every report to the other members carries the list.
+    /// The list of damaged objects is bounded, because every report to the other members carries it.
     private static let objectsMax = 20
 
     init(replacedFor: [String: Date] = [:]) { self.replacedFor = replacedFor }
@@ -131,7 +133,7 @@ struct DamageList: Sendable {
         found.sorted { $0.key < $1.key }.map { Damage(object: $0.key, reason: $0.value.reason) }
     }
 
-    /// - Returns: whether it is new.
+    /// Records `damage`, and returns whether its object is newly listed.
     mutating func add(_ damage: Damage, at now: Date) -> Bool {
         let known = found[damage.object]
         guard known != nil || found.count < Self.objectsMax else { return false }
@@ -150,8 +152,9 @@ struct DamageList: Sendable {
         found = [:]
     }
 
+    /// Finds an object that is damaged here and intact on a donor which has no additional damage.
+    ///
     /// - Parameter donors: For each other member whose database works, the objects that are damaged there.
-    /// - Returns: damage that a donor lacks, if that donor has none of its own.
     func repairable(from donors: [Set<String>]) -> Damage? {
         let better = donors.filter { $0.isSubset(of: found.keys) }
         return all.first { damage in

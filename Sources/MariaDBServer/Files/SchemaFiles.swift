@@ -18,7 +18,7 @@ package final class SchemaFiles: Sendable {
     func sync() throws {
         try syncedBefore.withLock { since in
             let now = Self.now
-            // The clock may have been set back.
+            // If the system clock was set back, timestamps are unreliable, so sync every file.
             if now < since { since = 0 }
             func isNew(_ path: String) -> Bool { Self.changeTime(of: path) >= since }
 
@@ -28,7 +28,8 @@ package final class SchemaFiles: Sendable {
                 let paths = isNew(folder) ? unsyncedFiles(in: folder) + [folder] : [folder + "/db.opt"]
                 for path in paths where isNew(path) {
                     do { try DurableFile.sync(path) } catch {
-                        // Another statement may have dropped it, and what the agent may not read is not the server's.
+                        // Ignore a file that was dropped meanwhile, or that the agent cannot read and so is not the
+                        // server's.
                         if access(path, R_OK) == 0 { throw error }
                     }
                 }
@@ -49,7 +50,8 @@ package final class SchemaFiles: Sendable {
         }
     }
 
-    /// Nil if the `.frm` file begins like that of a table or a view. The daily comparison finds damage further in. Blocks.
+    /// Reports a `.frm` file that does not begin like a table or view definition. The daily verification finds damage
+    /// further in. Blocks.
     func damage(ofDefinition file: String) -> Damage? {
         guard let bytes = FileManager.default.contents(atPath: "\(dataDirectory)/\(file)"),
             !bytes.starts(with: [0xFE, 0x01]), !bytes.starts(with: "TYPE=".utf8)
@@ -64,7 +66,8 @@ package final class SchemaFiles: Sendable {
             if Self.changeTime(of: folder + "/db.opt") > time { return schema + "/db.opt" }
             guard Self.changeTime(of: folder) > time else { continue }
             for name in try FileManager.default.contentsOfDirectory(atPath: folder) where !name.hasPrefix("#sql") {
-                // Other statements that give a table new data also give it a new definition, and survive a crash.
+                // A new `.ibd` file with an old `.frm` indicates TRUNCATE. Other statements recreate both files, and
+                // are crash-safe.
                 let definition = "\(folder)/\(name.prefix { $0 != "." && $0 != "#" }).frm"
                 let isTruncated =
                     name.hasSuffix(".ibd") && wolfscale_birth_time("\(folder)/\(name)") > time
@@ -77,7 +80,7 @@ package final class SchemaFiles: Sendable {
         return nil
     }
 
-    /// Whether a table or a schema is lost with this file.
+    /// Whether losing this file makes a table or a schema unusable.
     static func isDefinition(_ path: String) -> Bool { path.hasSuffix(".par") || path.hasSuffix("db.opt") }
 
     /// The clock that files are stamped with, in nanoseconds since 1970.
@@ -87,7 +90,7 @@ package final class SchemaFiles: Sendable {
         return Int64(time.tv_sec) * 1_000_000_000 + Int64(time.tv_nsec)
     }
 
-    /// -1 unless it is a regular file or a directory.
+    /// The ctime of `path` in nanoseconds; -1 unless it is a regular file or a directory.
     private static func changeTime(of path: String) -> Int64 {
         var status = stat()
         guard stat(path, &status) == 0, [S_IFREG, S_IFDIR].contains(status.st_mode & S_IFMT) else { return -1 }
@@ -99,7 +102,7 @@ package final class SchemaFiles: Sendable {
         FileManager.default.contents(atPath: path)?.allSatisfy { $0 == 0 } ?? false
     }
 
-    /// No schema's folder has a dot in its name, while most files beside them do.
+    /// The schema directories. Their names never contain a dot, which rules out most other files without a `stat`.
     func schemas() throws -> [String] {
         try FileManager.default.contentsOfDirectory(atPath: dataDirectory).filter { name in
             !name.contains(".") && name != "lost+found" && FileStatus("\(dataDirectory)/\(name)")?.type == S_IFDIR
@@ -113,11 +116,12 @@ package final class SchemaFiles: Sendable {
     }
 }
 
-/// Syncs each `.par` file and `db.opt` as soon as the server has written it, usually while the statement is still running.
+/// Syncs each `.par` file and `db.opt` as soon as the server has written it, usually while the statement is still
+/// running.
 ///
-/// It narrows the time in which a power cut empties such a file to about a millisecond. ``SchemaFiles/sync()`` covers what it
-/// misses, as when the host has no inotify watches left.
-final class SchemaFileWatch: Sendable {
+/// It narrows the time in which a power cut empties such a file to about a millisecond. ``SchemaFiles/sync()`` covers
+/// what it misses, as when the host has no inotify watches left.
+final class SchemaFileSyncWatcher: Sendable {
     private let isStopped = Atomic(false)
 
     init(_ files: SchemaFiles) {

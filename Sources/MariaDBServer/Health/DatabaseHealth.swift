@@ -12,40 +12,40 @@ import Replication
 /// Tracks what is wrong with the database, across server restarts, and triggers the repairs. (I13)
 @NodeLoop
 final class DatabaseHealth: DatabaseComponent {
-    private let inspector: HistoryInspector
+    private let inspector: GTIDHistoryInspector
     var database: LocalDatabase { inspector.database }
     /// Replaced databases that may hold unlogged writes, as of the last start of the server.
     private(set) var keptDatabases: [String] = []
     private(set) var damages: DamageList
-    /// Damage that another member's database lacks.
+    /// Damage that a rebuild would repair, because another member has the object intact.
     private(set) var repairableDamage: Damage?
     private var channelFailures = ChannelFailures()
     /// The damage that kept the server from starting at the last attempt.
     var startFailure: String?
     /// Why the database could not follow the log when that was last tried.
     var followFailure: String?
-    /// Why the database's binary log does not tell what it has applied.
+    /// The replication error which showed that the binlog's GTIDs no longer describe what the database has applied.
     private var mixedHistory: String?
     private var repairs = RepairBackoff()
-    /// What is wrong with the database now; nil while it is as its role wants it.
+    /// How the database currently deviates from the requirements of its role; nil if it meets them.
     private(set) var deviation: String?
-    private lazy var foreignReplicaJob = jobs.makeJob("disconnecting foreign replicas")
+    private lazy var externalReplicaJob = jobs.makeJob("disconnecting foreign replicas")
 
-    init(_ inspector: HistoryInspector) {
+    init(_ inspector: GTIDHistoryInspector) {
         self.inspector = inspector
         damages = DamageList(replacedFor: inspector.records.replacedForDamage)
     }
 
-    /// Why only a copy helps: the server's files are damaged, or it stops again and again at the same transaction.
+    /// Why the database needs a rebuild: its files are damaged, or its applier keeps failing at the same transaction.
     var damage: String? {
         startFailure ?? mixedHistory ?? (channelFailures.isLasting ? channelFailures.reason : nil)
             ?? repairableDamage.map { "\($0.object) is damaged: \($0.reason)" }
     }
 
-    /// The last transaction before the one at which the server stopped for good.
+    /// The GTID position at which the applier has stopped permanently; nil if it has not.
     var stoppedAt: String? { channelFailures.isLasting ? channelFailures.position.description : nil }
 
-    /// The same, if it has other rows there than the leader.
+    /// The position at which the applier has stopped permanently, if the cause is rows that differ from the leader's.
     var differsAt: String? { channelFailures.isAboutRows ? stoppedAt : nil }
 
     /// Whether a running replica has a fault that only a copy repairs.
@@ -58,7 +58,7 @@ final class DatabaseHealth: DatabaseComponent {
 
     // MARK: Deviations from the role
 
-    func compare(_ found: DatabaseRules.Findings, _ serverRole: DatabaseRules.ServerRole) {
+    func compare(_ found: DatabaseRules.PolledState, _ serverRole: DatabaseRules.ServerRole) {
         switch DatabaseRules.deviation(found, serverRole, serverID: serverID) {
         case nil:
             deviation = nil
@@ -74,12 +74,12 @@ final class DatabaseHealth: DatabaseComponent {
         }
     }
 
-    /// A semi-synchronous replica that somebody has attached. (I12)
-    func stopForeignReplicas() {
-        guard let control, foreignReplicaJob.isDue else { return }
+    /// Disconnects semi-sync replicas other than the agent, and raises the alarm: their ACKs bypass the quorum. (I12)
+    func stopExternalReplicas() {
+        guard let control, externalReplicaJob.isDue else { return }
         let (user, released) = (server.administration.user, capture.awaitingGTIDs)
-        foreignReplicaJob.start { [self] in
-            let (replicas, revoked) = try await control.stopForeignReplicas(except: user)
+        externalReplicaJob.start { [self] in
+            let (replicas, revoked) = try await control.stopExternalReplicas(except: user)
             guard !replicas.isEmpty else { return }
             let names = replicas.map { "\($0.user)@\($0.host)" }.joined(separator: ", ")
             let commits = released.isEmpty ? "No commit was waiting" : "It may have released \(released)"
@@ -101,8 +101,8 @@ final class DatabaseHealth: DatabaseComponent {
         guard role.state == .replica else { return }
         if cluster.isPaused { return deviation = reason }
         if reason.hasPrefix(Self.outOfOrder) {
-            // The server has logged changes of its own under the GTID of a transaction that it lacks, as for a column with DEFAULT NEXT
-            // VALUE FOR. The channel would go on behind that transaction.
+            // The server has logged changes of its own under the GTID of a transaction that it lacks, as for a column
+            // with DEFAULT NEXT VALUE FOR. Restarting the channel would skip that transaction.
             if mixedHistory == nil {
                 logger.error("the replica channel stays stopped until a copy replaces the database: \(reason)")
             }
@@ -116,7 +116,8 @@ final class DatabaseHealth: DatabaseComponent {
 
     func applied(_ position: GTIDPosition) { channelFailures.applied(position) }
 
-    /// Rows of MEMORY tables are gone after a restart, and no copy has them. A change of such a row is no reason for one.
+    /// Makes the relay skip row changes to a MEMORY table that a restart has emptied. A rebuild would not help, because
+    /// no copy contains such rows.
     func noteEmptiedTable(_ failure: ReplicaChannel.Failure) async throws {
         guard [1032, 1062].contains(failure.errno), let table = Self.table(in: failure.message),
             try await requireControl().isInMemory(table), database.relay.skipped.insert(emptied: table)
@@ -126,7 +127,7 @@ final class DatabaseHealth: DatabaseComponent {
         )
     }
 
-    /// `Could not execute Update_rows_v1 event on table shop.carts; Can't find record in 'carts', …`
+    /// Extracts the table from an applier error: `Could not execute Update_rows_v1 event on table shop.carts; …`
     nonisolated static func table(in message: String) -> TableName? {
         guard let start = message.range(of: " event on table "),
             let end = message[start.upperBound...].firstIndex(of: ";")
@@ -137,7 +138,7 @@ final class DatabaseHealth: DatabaseComponent {
 
     // MARK: Damaged files
 
-    /// Takes in what the server has written to its error log.
+    /// Records the damage and binlog failures that the server has written to its error log since the last call.
     func readErrorLog() async throws {
         guard let log = server.errorLog else { return }
         for finding in try await threads.runIfActive({ log.readFindings() }) {
@@ -146,14 +147,15 @@ final class DatabaseHealth: DatabaseComponent {
             case .unloadedDefinition(let file):
                 let files = server.schemaFiles
                 if let damage = try await threads.runIfActive({ files?.damage(ofDefinition: file) }) { found(damage) }
-            // A running server is asked directly. Of one that has ended, nobody knows the role.
+            // The monitor queries a running server's binlog directly. A server that has exited may have been the
+            // primary.
             case .binlogClosed:
                 if role.state == .starting { inspector.binlogFailure = inspector.binlogFailure ?? .onPrimary }
             }
         }
     }
 
-    /// Looks for what a power cut has done to a server that has just started.
+    /// Checks a freshly started server for schema files that a power cut has emptied.
     func checkFiles() async throws {
         let (files, unlogged) = (server.schemaFiles, inspector.unlogged)
         let (damages, kept) = try await threads.runIfActive { (try files?.findDamage() ?? [], unlogged.keptDatabases) }
@@ -175,39 +177,39 @@ final class DatabaseHealth: DatabaseComponent {
         repairableDamage = damages.repairable(from: donors)
     }
 
-    /// A copy has taken the place of the database, so what was known of the old files no longer holds.
+    /// Forgets the damage and binlog failures of a database that a copy has replaced.
     func forgetOldFiles() async throws {
         try await readErrorLog()
         damages.databaseReplaced(at: clock.date)
         records.replacedForDamage = damages.replacedFor
         (repairableDamage, inspector.binlogFailure) = (nil, nil)
     }
-
 }
 
-/// Tells a replica channel that goes on after a restart from one that stops again and again at the same transaction.
+/// Distinguishes transient failures of the replica channel from repeated failures at the same transaction.
 struct ChannelFailures: Sendable, Equatable {
     private(set) var position = GTIDPosition()
     private(set) var reason = ""
     private var failures = 0
-    /// So many attempts, about a second apart.
+    /// After this many failures at one transaction, about a second apart, the failure counts as permanent.
     private static let attemptsMax = 4
 
     private static let shortages = ["No space left on device", "Disk full", "Disk quota exceeded"]
 
     var isLasting: Bool { failures >= Self.attemptsMax }
 
-    /// Rows are not as the leader's were: one is missing, or there already. If all followers say so, the leader may be the one that differs.
-    /// Of accounts, routines and the like the leader's state counts, since clients have seen it.
+    /// Whether the applier failed on a missing or duplicate row. If all followers report that, the leader may be the
+    /// one that differs. For accounts, routines and the like, the leader's state always wins, since clients have seen
+    /// it.
     var isAboutRows: Bool {
         Self.rowErrors.contains { reason.hasPrefix("error \($0):") }
     }
 
     private static let rowErrors = [1032, 1062, 1451, 1452, 1761, 1762]
 
-    /// - Parameter position: what the database had applied.
+    /// Records a failure of the replica channel, after it had applied the log through `position`.
     mutating func stopped(at position: GTIDPosition, _ reason: String) {
-        // It goes on when there is room again. A copy would need more of it.
+        // A full disk does not count: the applier continues once there is space, and a rebuild would need even more.
         if Self.shortages.contains(where: reason.contains) { return }
         if position != self.position { failures = 0 }
         self.position = position
@@ -236,7 +238,7 @@ private struct RepairBackoff {
         return true
     }
 
-    /// Everything was as it must be. Whoever changes it again at once is still the same.
+    /// Resets the backoff once the database has stayed healthy. A deviation that returns at once keeps its backoff.
     mutating func succeeded(at now: ClusterCore.Instant) {
         if reason != nil, now >= notBefore + Self.resetAfter { self = RepairBackoff() }
     }

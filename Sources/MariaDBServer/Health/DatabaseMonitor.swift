@@ -11,33 +11,33 @@ import Replication
 /// channel runs, and whether every commit waited for its quorum.
 @NodeLoop
 final class DatabaseMonitor: DatabaseComponent {
-    private let inspector: HistoryInspector
+    private let inspector: GTIDHistoryInspector
     var database: LocalDatabase { inspector.database }
     private let health: DatabaseHealth
     private let runner: SQLRunner
-    /// Only asks whether the server answers at all. A poll may wait for a long time, for example behind STOP SLAVE.
+    /// A separate session for liveness checks, because a poll may block for a long time, for example behind STOP SLAVE.
     private let ping: SQLRunner
-    private(set) lazy var applier = ApplierWatch(database)
-    private(set) lazy var commits = CommitWatch(database)
-    private(set) lazy var upkeep = ServerUpkeep(database)
+    private(set) lazy var applier = ApplierMonitor(database)
+    private(set) lazy var commits = CommitMonitor(database)
+    private(set) lazy var upkeep = PluginAndAccountMaintenance(database)
 
     private(set) var observation: DatabaseObservation?
     private(set) var channel: ReplicaChannel?
-    /// Everything of the log through here is in the database.
+    /// The LSN through which the database has applied the log.
     private(set) var applied: LSN = .zero
     private(set) var resultSettings: ResultSettings?
     private(set) var foreignTables: [ForeignTable] = []
-    /// Of a primary: how long a lock on the whole server has kept clients from writing, in seconds.
+    /// How long a global lock has blocked clients' writes on the primary, in seconds.
     private(set) var lockedSeconds = 0
-    /// What the database has held for a while, so that no crash can take it away.
-    private(set) var proven = GTIDPosition()
-    private var toProve: (since: ClusterCore.Instant, position: GTIDPosition)?
+    /// A GTID position that the database reached so long ago that no crash can lose it.
+    private(set) var crashSafePosition = GTIDPosition()
+    private var crashSafeCandidate: (since: ClusterCore.Instant, position: GTIDPosition)?
     private var names = DatabaseRules.names
 
     private static let queryTimeout = Duration.seconds(2)
     private static let blockedPollsMax = 20
 
-    init(_ inspector: HistoryInspector, _ health: DatabaseHealth) {
+    init(_ inspector: GTIDHistoryInspector, _ health: DatabaseHealth) {
         self.inspector = inspector
         self.health = health
         runner = SQLRunner(health.server.administration, deadline: Self.queryTimeout, name: "monitor")
@@ -61,9 +61,9 @@ final class DatabaseMonitor: DatabaseComponent {
                 (answered, blockedPolls) = (clock.now, 0)
             } catch  where Task.isCancelled {
                 return
-            } catch let error where !Self.isSilence(error) {
+            } catch let error where !Self.isUnresponsive(error) {
                 answered = clock.now
-                database.warnOnce("cannot look at the database, which does answer: \(error)")
+                database.warnOnce("cannot poll the database, although it responds: \(error)")
             } catch {
                 let answers = await answersPing()
                 if Task.isCancelled { return }
@@ -82,21 +82,21 @@ final class DatabaseMonitor: DatabaseComponent {
 
     private func answersPing() async -> Bool {
         do {
-            let isOpen = try await ping.run { session throws(SQLError) in try DatabaseProbe.isBinlogOpen(session) }
+            let isOpen = try await ping.run(DatabaseProbe.isBinlogOpen)
             if !isOpen { inspector.binlogClosed() }
             return true
         } catch {
             ping.abandon()
-            return !Self.isSilence(error)
+            return !Self.isUnresponsive(error)
         }
     }
 
-    /// A server is killed only if it does not answer. One that refuses something lives.
-    private static func isSilence(_ error: any Error) -> Bool {
+    /// Whether `error` means that the server did not respond. Only then is it killed; one that returns errors is alive.
+    private static func isUnresponsive(_ error: any Error) -> Bool {
         guard let error = error as? SQLError else { return false }
         return switch error.kind {
         case .server, .client, .closed, .cancelled: false
-        // Too many connections.
+        // Errors 1040 and 1203, too many connections, come from a live server.
         case .connect: error.errno != 1040 && error.errno != 1203
         case .busy, .lost, .timeout: true
         }
@@ -111,7 +111,7 @@ final class DatabaseMonitor: DatabaseComponent {
         let (role, captured, known) = (database.serverRole, capture.capturedPosition, names)
         let (account, order) = (server.agentAccount, self.role.finishedOrderID)
         let wanted = role == .primary ? [] : upkeep.wantedPlugins
-        let place = await inspector.skips.placeForMark()
+        let place = await inspector.skips.coordinatesForCheckpoint()
         let upkeepWorked = upkeep.hasCompleted
         upkeep.hasCompleted = false
         let (seen, values, names, outcome, channels, tables, locked) = try await runner.run {
@@ -119,11 +119,12 @@ final class DatabaseMonitor: DatabaseComponent {
             var seen = try DatabaseProbe.observe(session)
             var names = known
             let values = try DatabaseProbe.values(session, &names)
-            // `CREATE USER` waits for its quorum with the table of accounts locked.
+            // Maintenance can block while commits wait: `CREATE USER` waits for its quorum with the account table
+            // locked.
             let outcome =
                 upkeepWorked || seen.semiSync.waitingSessions == 0
-                ? ServerUpkeep.Outcome(account, loading: wanted, session) : nil
-            // Nothing else is asked while commits wait: other statements could wait behind them.
+                ? PluginAndAccountMaintenance.MaintenanceResult(account, loading: wanted, session) : nil
+            // Skip the remaining queries while commits wait for their quorum, because they could block behind them.
             guard seen.semiSync.waitingSessions == 0 else {
                 return (seen, values, names, outcome, nil as [ReplicaChannel]?, nil as [ForeignTable]?, nil as Int?)
             }
@@ -156,7 +157,7 @@ final class DatabaseMonitor: DatabaseComponent {
                 try seen.position.covers(log.state(through: committed).position)
                     ? committed : log.lastLSN(of: seen.position)
             }
-            if role == .primary { prove(try await cluster.position(through: committed)) }
+            if role == .primary { advanceCrashSafePosition(try await cluster.position(through: committed)) }
         }
         let isBehind = role == .replica && applied < committed
         let hasAdvanced = seen.position != observation?.position
@@ -169,38 +170,40 @@ final class DatabaseMonitor: DatabaseComponent {
         if role == .primary { try await inspector.schemas.updateDDLCheckpoint(runner) }
         health.applied(seen.slavePosition)
         try await applier.findLocalWrite(seen, role)
-        // A local write may have made the applier skip a transaction, and the inspection looks for it after the mark.
-        if applier.localWrite == nil, role != nil { inspector.skips.moveMark(to: place, seen) }
+        // Keep the checkpoint after a local write: the applier may have skipped a transaction, which the inspection
+        // searches for from there.
+        if applier.localWrite == nil, role != nil { inspector.skips.advanceCheckpoint(to: place, seen) }
         if role != .primary {
             // While the agent sets up the channel, the server still shows the error that was just repaired.
             guard role == .replica, order != nil, order == self.role.finishedOrderID else {
                 return commits.resetAckCheck()
             }
-            if applier.localWrite == nil { prove(seen.slavePosition) }
+            if applier.localWrite == nil { advanceCrashSafePosition(seen.slavePosition) }
         }
-        // A replica that somebody wrote to stops sooner or later. What was written is exported first.
+        // A local write eventually stops a replica's channel. Do not count that as a channel failure: the write must be
+        // exported first.
         if applier.localWrite == nil, let failure = channel?.sqlFailure ?? channel?.ioFailure,
             channel?.isRunning == false
         {
             try await health.noteEmptiedTable(failure)
             health.channelStopped(at: seen.slavePosition, "error \(failure.errno): \(failure.message)")
-            // The rules leave a failed channel to the driver, and would find nothing wrong.
+            // `DatabaseRules` ignores a failed channel, so comparing would clear the deviation that was just recorded.
             if cluster.isPaused, role == .replica { return }
         }
         guard let role, role == database.serverRole else { return commits.resetAckCheck() }
-        if role == .primary, seen.semiSync.clients > 1 { health.stopForeignReplicas() }
-        // A replica's channel is not asked about while commits wait, which none does there.
+        if role == .primary, seen.semiSync.clients > 1 { health.stopExternalReplicas() }
+        // The replica channel's status is unknown if this poll saw waiting commits, which a replica normally never has.
         if role == .replica, channels == nil { return }
         health.compare(
-            DatabaseRules.Findings(
+            DatabaseRules.PolledState(
                 observation: seen, variables: values, channel: channel, captured: captured,
-                waitsInVain: commits.waitsInVain(seen), stray: applier.localWrite,
+                hasLostAck: commits.hasLostAck(seen), localWrite: applier.localWrite,
                 channelWasStarted: inspector.skips.channelWasStarted(seen)),
             role)
     }
 
-    /// Somebody may have switched one off since the last look.
-    func lookAtEvents() async {
+    /// Rereads the disabled scheduled events, in case one was disabled since the last poll.
+    func refreshDisabledEvents() async {
         do {
             upkeep.disabledEvents = try await runner.run(DatabaseControl.disabledEvents)
         } catch {
@@ -210,13 +213,13 @@ final class DatabaseMonitor: DatabaseComponent {
         }
     }
 
-    private func prove(_ position: GTIDPosition) {
+    private func advanceCrashSafePosition(_ position: GTIDPosition) {
         guard !inspector.recovery.mayLackChanges else { return }
-        if let candidate = toProve {
+        if let candidate = crashSafeCandidate {
             guard clock.now - candidate.since > timeouts.engineFlush else { return }
-            proven = candidate.position
+            crashSafePosition = candidate.position
         }
-        toProve = (clock.now, position)
+        crashSafeCandidate = (clock.now, position)
     }
 
     private func reportNonInnoDBTables(_ tables: [ForeignTable]) {
@@ -226,5 +229,4 @@ final class DatabaseMonitor: DatabaseComponent {
             metadata: ["tables": "\(names)"])
         history.record("database.foreignTables", names)
     }
-
 }

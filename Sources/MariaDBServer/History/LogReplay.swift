@@ -6,45 +6,48 @@ import NIOCore
 import Platform
 import ReplicatedLog
 
-/// Runs transactions of the log once more on a server that may lack them. They leave no trace in its binary log, which names them already.
+/// Replays transactions from the log on a server that may have lost them in a crash. Binary logging is off, because the
+/// binlog already contains them.
 struct LogReplay: Sendable {
     let server: SQLConfiguration
     let log: Log
-    /// Where the transactions begin.
+    /// The LSN at which each transaction begins.
     let places: [GTID: LSN]
-    /// For files that are removed in the end.
+    /// A directory for temporary files, which is deleted after the replay.
     let directory: String
 
     private static let groupMax = 1_000
 
-    /// What to run of a transaction.
-    private struct Part {
+    /// A transaction to replay, in whole or in part.
+    private struct ReplayedTransaction {
         var gtid: GTID
-        /// Only its rows of these tables; nil for everything.
+        /// Replay only the row changes of these tables; nil replays the whole transaction.
         var tables: Set<TableName>?
     }
 
-    /// Runs each repair by itself, and continues after one that the server refuses. Blocks.
+    /// Runs each repair separately, and continues after one that the server refuses. Blocks.
     ///
-    /// - Returns: the refusals.
-    func runWhatIsPossible(_ repairs: [LostChanges.Repair]) throws -> [SQLError] {
+    /// - Returns: The server's errors.
+    func runBestEffort(_ repairs: [LostChanges.Repair]) throws -> [SQLError] {
         try repairs.compactMap { repair in
             do { try run([repair]) } catch let error as SQLError where error.kind == .server { return error }
             return nil
         }
     }
 
-    /// Blocks.
+    /// Runs the repairs in order, and stops at the first error. Blocks.
     func run(_ repairs: [LostChanges.Repair]) throws {
-        var group: [Part] = []
+        var group: [ReplayedTransaction] = []
         for repair in repairs {
             switch repair {
-            case .apply(let gtid): group.append(Part(gtid: gtid))
-            case .moveSequences(let gtid, let sequences): group.append(Part(gtid: gtid, tables: sequences))
+            case .apply(let gtid): group.append(ReplayedTransaction(gtid: gtid))
+            case .moveSequences(let gtid, let sequences):
+                group.append(ReplayedTransaction(gtid: gtid, tables: sequences))
             case .prepare(let gtid):
                 try apply(group)
-                // The branch stays when its session ends, and that session can do nothing else.
-                try apply([Part(gtid: gtid)])
+                // XA PREPARE gets its own session, which can run nothing afterwards. The prepared branch outlives the
+                // session.
+                try apply([ReplayedTransaction(gtid: gtid)])
                 group = []
             case .end(let branch, let commits):
                 try apply(group)
@@ -67,7 +70,7 @@ struct LogReplay: Sendable {
     }
 
     /// Writes the transactions as a binary log file.
-    private func write(_ parts: [Part], to path: String) throws {
+    private func write(_ parts: [ReplayedTransaction], to path: String) throws {
         try DurableFile.write("", to: path)
         guard let file = FileHandle(forWritingAtPath: path)
         else { throw ControlError.commandFailed("cannot write \(path)") }
@@ -96,8 +99,8 @@ struct LogReplay: Sendable {
         try file.close()
     }
 
-    /// MariaDB's own tool knows how to write events as statements.
-    private func apply(_ parts: [Part]) throws {
+    /// Converts the transactions to SQL with `mariadb-binlog`, and executes them in one session.
+    private func apply(_ parts: [ReplayedTransaction]) throws {
         if parts.isEmpty { return }
         let files = FileManager.default
         try DurableFile.makeDirectory(directory)
@@ -114,7 +117,7 @@ struct LogReplay: Sendable {
                 parser.feed([UInt8](piece))
                 while let step = parser.next() {
                     try run(step, session)
-                    // The session can do nothing else any more.
+                    // After XA PREPARE, the session accepts no further statements.
                     if case .statement(let text) = step, text.starts(with: "XA PREPARE ".utf8) { return }
                 }
             }
@@ -126,13 +129,14 @@ struct LogReplay: Sendable {
         switch step {
         case .begin, .undone: break
         case .rows(let text, _):
-            // Of `CREATE TABLE … SELECT`: all of them or none. Those of an XA transaction are in one already.
+            // Apply the rows of a `CREATE TABLE … SELECT` atomically. The rows of an XA branch are already in a
+            // transaction.
             if !session.isInTransaction { try session.query("START TRANSACTION") }
             try session.query(bytes: text)
         case .setting(let text), .use(_, let text): try session.query(bytes: text)
         case .statement(let text):
             do throws(SQLError) { try session.query(bytes: text) } catch {
-                // It changed something that a later statement removed.
+                // Ignore a statement whose target object a later statement has dropped.
                 guard Self.missing.contains(error.errno) else { throw error }
             }
         case .end:

@@ -8,10 +8,10 @@ import Probes
 import ReplicatedLog
 import Replication
 
-/// Makes sure that a server which was killed has everything that its binary log names.
+/// Restores the changes that are in a killed server's binlog, but that its crash recovery lost.
 ///
-/// It has had everything through ``DatabaseRecords/proven`` for so long that no crash takes it away. Of what came later,
-/// ``LostChanges`` knows what may be missing. The agent repeats that from its log, without a trace in the server's.
+/// Transactions through ``DatabaseRecords/crashSafePosition`` are safe. For later ones, ``LostChanges`` decides what
+/// may be missing. The agent replays that from the replicated log, with binary logging off.
 @NodeLoop
 final class LostChangeRecovery: DatabaseComponent {
     let database: LocalDatabase
@@ -22,17 +22,17 @@ final class LostChangeRecovery: DatabaseComponent {
 
     init(_ database: LocalDatabase) { self.database = database }
 
-    /// - Parameter isTrusted: Repeats what can be repeated, although the result is uncertain.
-    /// - Returns: why only a copy helps; nil when the server has everything.
+    /// - Parameter isTrusted: Replays as much as possible, even if the result is uncertain.
+    /// - Returns: Why the database needs a rebuild; nil if it is complete.
     func run(isTrusted: Bool = false) async throws -> (Doubt, reason: String)? {
         guard mayLackChanges else { return nil }
         let control = try requireControl()
         try await dropHalfFilledTables()
         let recent = try await transactionsInDoubt(through: control.observe().position)
-        let strangers = try await control.preparedBranches().subtracting(recent.changes.branches)
-        // `XA COMMIT … ONE PHASE` is logged like an ordinary transaction, and a killed server keeps its branch prepared.
-        // A copy has no such branch, but it may have some that were prepared before this log begins.
-        if !strangers.isEmpty, !isTrusted, !hasStartedOnCopy, try await !werePrepared(strangers) {
+        let unknownBranches = try await control.preparedBranches().subtracting(recent.changes.branches)
+        // `XA COMMIT … ONE PHASE` is logged like an ordinary transaction, and a killed server keeps its branch
+        // prepared. A copy has no such branch, but it may have some that were prepared before this log begins.
+        if !unknownBranches.isEmpty, !isTrusted, !hasStartedOnCopy, try await !werePrepared(unknownBranches) {
             return (
                 .missingWrites, "it was killed during XA transactions, and nobody can tell whether they were committed"
             )
@@ -41,10 +41,11 @@ final class LostChangeRecovery: DatabaseComponent {
             // An adopted server may still be applying the log.
             _ = try await control.stopApplying()
             let doubt = try await transactionsInDoubt(through: control.observe().position)
-            let found = try await control.lookFor(doubt.changes)
+            let found = try await control.observeEffects(doubt.changes)
             let plan = doubt.changes.plan(found)
             guard plan.uncertain.isEmpty || isTrusted else {
-                // A leader confirms such a statement only after it is on disk there.
+                // A primary confirms such a statement only once it is on its disk, so the author has lost no confirmed
+                // write.
                 let isAuthor = plan.uncertain.allSatisfy { $0.server == serverID }
                 return (
                     isAuthor ? .unconfirmedWrites : .missingWrites,
@@ -59,7 +60,7 @@ final class LostChangeRecovery: DatabaseComponent {
                 directory: database.orphanDirectory + ".repeated")
             do {
                 if isTrusted {
-                    for error in try await threads.runIfActive({ try replay.runWhatIsPossible(repairs) }) {
+                    for error in try await threads.runIfActive({ try replay.runBestEffort(repairs) }) {
                         logger.critical(
                             "a confirmed change may be missing, and cannot be repeated: \(ServerMessage.withoutLiterals(error.message))"
                         )
@@ -95,12 +96,12 @@ final class LostChangeRecovery: DatabaseComponent {
         await records.drain()
     }
 
-    /// Whether the log has prepared all of them, and ended none, before the transactions in doubt.
+    /// Whether the log, up to the database's crash-safe position, prepares all these XA branches and completes none.
     private func werePrepared(_ branches: Set<String>) async throws -> Bool {
-        let proven = records.proven
+        let crashSafePosition = records.crashSafePosition
         return try await readLog { log in
             var earlier = LostChanges()
-            try log.forEachTransaction(after: GTIDPosition(), through: proven) { entry, _ in
+            try log.forEachTransaction(after: GTIDPosition(), through: crashSafePosition) { entry, _ in
                 if let gtid = entry.gtid, let change = LoggedChange(entry.body) { earlier.add(change, of: gtid) }
             }
             return earlier.prepared(of: branches) == branches
@@ -109,16 +110,16 @@ final class LostChangeRecovery: DatabaseComponent {
 
     private struct RecentChanges {
         var changes = LostChanges()
-        /// Where the transactions begin.
+        /// The LSN at which each transaction begins.
         var places: [GTID: LSN] = [:]
     }
 
     private func transactionsInDoubt(through held: GTIDPosition) async throws -> RecentChanges {
-        let proven = records.proven
+        let crashSafePosition = records.crashSafePosition
         let sequences = try await requireControl().sequences()
         return try await readLog { log in
             var doubt = RecentChanges()
-            try log.forEachTransaction(after: proven, through: held) { entry, lsn in
+            try log.forEachTransaction(after: crashSafePosition, through: held) { entry, lsn in
                 guard let gtid = entry.gtid, let change = LoggedChange(entry.body, sequences: sequences)
                 else { return }
                 doubt.changes.add(change, of: gtid)
@@ -135,8 +136,8 @@ extension Log {
         try position.gtids.compactMap { try locate($0) }.max() ?? .zero
     }
 
-    /// Calls `body` for each transaction behind `start` and not behind `end`; for a large one with its first fragment. Begins with the first
-    /// one that is left when the log no longer reaches back to `start`.
+    /// Calls `body` for each transaction after `start` and through `end`; for a large one, with its first fragment. If
+    /// `start` has been purged, begins with the oldest retained transaction.
     func forEachTransaction(
         after start: GTIDPosition, through end: GTIDPosition, _ body: (Entry, LSN) throws -> Void
     ) throws {
@@ -160,8 +161,9 @@ extension Log {
 }
 
 extension DatabaseControl {
-    /// What tells whether these changes are there.
-    func lookFor(_ changes: LostChanges) async throws -> LostChanges.Found {
+    /// Reads the server state that shows whether `changes` survived: prepared XA branches, tables and the applied
+    /// position.
+    func observeEffects(_ changes: LostChanges) async throws -> LostChanges.Found {
         let tables = Set(changes.filledTables)
         var found = LostChanges.Found(
             preparedBranches: try await preparedBranches(), tables: [], completed: try await observe().slavePosition)
@@ -179,13 +181,13 @@ extension DatabaseControl {
         return found
     }
 
-    /// As the binary log writes them: `X'7831',X'6231',7`.
+    /// The IDs of the prepared XA branches, in the binlog's notation: `X'7831',X'6231',7`.
     func preparedBranches() async throws -> Set<String> {
         try await runner.run(Self.preparedBranches)
     }
 
     private static func preparedBranches(_ session: SQLSession) throws(SQLError) -> Set<String> {
-        // The first answer has the lengths, the second one says in hexadecimal digits what cannot be printed.
+        // Plain XA RECOVER returns the lengths of an ID's parts. The SQL format returns unprintable IDs in hexadecimal.
         let rows = try session.query("XA RECOVER").rows
         let texts = try session.query("XA RECOVER FORMAT = 'SQL'").rows
         var branches: Set<String> = []
@@ -210,7 +212,7 @@ extension DatabaseControl {
         return Set(rows.map { TableName(schema: $0[0] ?? "", name: $0[1] ?? "") })
     }
 
-    /// On this server alone.
+    /// Drops the tables on this server only, without logging the statements.
     func dropTables(_ tables: [TableName]) async throws {
         try await runner.run { session throws(SQLError) in
             try session.query("SET SESSION sql_log_bin = 0")

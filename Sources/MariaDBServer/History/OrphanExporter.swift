@@ -11,7 +11,7 @@ import Replication
 /// Saves the transactions that a diverged database has and the log lacks, before a copy replaces the database. (I6)
 @NodeLoop
 final class OrphanExporter: DatabaseComponent {
-    private let inspector: HistoryInspector
+    private let inspector: GTIDHistoryInspector
     var database: LocalDatabase { inspector.database }
     var latest: OrphanExport?
     /// The orphans that the last inspection found; empty if the server refused to start as a replica.
@@ -22,9 +22,10 @@ final class OrphanExporter: DatabaseComponent {
 
     private static let pollInterval = Duration.milliseconds(50)
 
-    init(_ inspector: HistoryInspector) { self.inspector = inspector }
+    init(_ inspector: GTIDHistoryInspector) { self.inspector = inspector }
 
-    /// An export that has failed rarely works a second later. The status says why, and what a person can do meanwhile.
+    /// Exports the orphans, with exponential backoff after failures, since an immediate retry rarely succeeds.
+    /// Meanwhile the status shows the error and a remedy.
     func exportAfterBackoff() async throws {
         let count = failures?.count ?? 0
         try await clock.sleep(for: .seconds((1 << min(count, 8)) - 1))
@@ -40,20 +41,20 @@ final class OrphanExporter: DatabaseComponent {
     func export() async throws {
         let directory = OrphanFolder.newDirectory(in: database.orphanDirectory)
         do { latest = try await write(to: directory) } catch {
-            // Only if it is empty.
+            // Clean up after the failed export. `rmdir` removes the directory only if it is empty.
             rmdir(directory)
             throw error
         }
         hasExported = true
         logger.critical(
-            "this node holds transactions that the cluster has not; they are exported, and the node needs a fresh copy",
+            "this node holds transactions that the cluster lacks; they are exported, and the node needs a fresh copy",
             metadata: ["path": "\(directory)"])
     }
 
     private func write(to directory: String) async throws -> OrphanExport {
         if let conflict = cluster.divergedAt {
-            // The cluster went on without this node: everything in its log from there on is its own. The leader says where that was; the
-            // contradiction may have been found later in the log.
+            // After a forced recovery without this node, the rest of its log consists of orphans. The leader reports
+            // where the recovery began; the conflict may have been detected later in the log.
             let eraStart = cluster.leader.flatMap { cluster.reports[$0]?.content.eraStart }
             let diverged = min(conflict, eraStart ?? conflict)
             return try await readLog { log in try OrphanExport.write(log, from: diverged, to: directory) }
@@ -61,7 +62,7 @@ final class OrphanExporter: DatabaseComponent {
         var known = found
         let common =
             known.isEmpty
-            ? try await lastSurelyCommon()
+            ? try await lastKnownCommon()
             : try await readLog { [known, held = inspector.comparedState] log in
                 try Self.lastCommon(before: known, held: held) { try log.locate($0) != nil }
             }
@@ -84,13 +85,14 @@ final class OrphanExporter: DatabaseComponent {
             exportedAt: clock.date.formatted(.iso8601))
     }
 
-    /// A server that refuses to start cannot say what it holds. But it has what it wrote itself, and what it was seen to have.
-    private func lastSurelyCommon() async throws -> GTIDPosition {
-        // The next leader may still commit some of it.
+    /// A position that the log shares with a server that does not start, and so cannot be queried: the server's own
+    /// committed writes, and those that it was seen to apply.
+    private func lastKnownCommon() async throws -> GTIDPosition {
+        // The next leader may still commit some of this server's last transactions.
         try await clock.wait(upTo: timeouts.logSettled, pollingEvery: Self.pollInterval) { cluster.isSettled }
         let committed = cluster.committed
         let logged = try await readLog { log in try log.state(through: committed) }
-        return GTIDPosition(records.proven.gtids + logged.gtids.filter { $0.server == serverID })
+        return GTIDPosition(records.crashSafePosition.gtids + logged.gtids.filter { $0.server == serverID })
     }
 
     private func readOrphans(after common: GTIDPosition, to directory: String) async throws {
@@ -101,7 +103,8 @@ final class OrphanExporter: DatabaseComponent {
         configuration.gtidStrictMode = false
         var files: [String]
         do { files = try await OrphanReader.read(configuration, to: directory) } catch let error as BinlogSourceError {
-            // It may never have had that transaction: its own came in the place of it.
+            // The server may lack the start GTID, because an orphan took its sequence number. Read its whole binlog
+            // then.
             guard [.positionPurged, .positionUnknown, .positionDiverged].contains(error.code) else { throw error }
             configuration.start = GTIDPosition()
             files = try await OrphanReader.read(configuration, to: directory)
@@ -113,7 +116,7 @@ final class OrphanExporter: DatabaseComponent {
         try await threads.runIfActive { if !written.isEmpty { try OrphanExport.describe(written, in: directory) } }
     }
 
-    /// About how many transactions are exported: of each domain those behind the common one.
+    /// Estimates the number of exported transactions from the sequence numbers after `common` in each GTID domain.
     nonisolated static func count(_ orphans: [GTID], after common: GTIDPosition) -> Int {
         var count = 0
         for last in GTIDPosition(orphans).gtids {
@@ -123,8 +126,9 @@ final class OrphanExporter: DatabaseComponent {
         return count
     }
 
-    /// Where the database's history and the log part. In a domain with orphans, that is the last transaction before them that both
-    /// have, if one is found near them. Other domains count to their end, because the binary log of a copy lacks their beginning.
+    /// The position at which the database's history diverges from the log. In a domain with orphans, that is the last
+    /// earlier transaction that both have, if one is found nearby. Other domains count as shared to their end, because
+    /// the binlog of a copy lacks their beginning.
     nonisolated static func lastCommon(before orphans: [GTID], held: GTIDState, isLogged: (GTID) throws -> Bool)
         rethrows -> GTIDPosition
     {
@@ -134,7 +138,8 @@ final class OrphanExporter: DatabaseComponent {
         where !orphans.contains(where: { $0.domain == orphan.domain && $0.sequence < orphan.sequence }) {
             let lowest = orphan.sequence > 10_000 ? orphan.sequence - 10_000 : 1
             search: for sequence in stride(from: orphan.sequence - 1, through: lowest, by: -1) {
-                // The next leader has given the numbers of the orphans to transactions of its own.
+                // The next leader has reused the orphans' sequence numbers, so try only GTIDs that this database can
+                // have.
                 for last in writers where last.domain == orphan.domain && last.sequence >= sequence {
                     let candidate = GTID(domain: orphan.domain, server: last.server, sequence: sequence)
                     if try isLogged(candidate) {
@@ -146,5 +151,4 @@ final class OrphanExporter: DatabaseComponent {
         }
         return common
     }
-
 }

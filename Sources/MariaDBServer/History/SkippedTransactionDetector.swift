@@ -12,94 +12,100 @@ import Replication
 @NodeLoop
 final class SkippedTransactionDetector: DatabaseComponent {
     let database: LocalDatabase
-    /// Nil while the database does not follow, and where the agent cannot read the binary log.
-    var channelMark: ChannelMark?
+    /// The latest replica checkpoint; nil unless the database follows and the agent can read its binlog.
+    var replicaCheckpoint: ReplicaCheckpoint?
 
-    /// A mark that is older is replaced, so that little of the binary log must be searched.
-    private static let markAgeMax = Duration.seconds(30)
+    /// An older checkpoint is replaced, so that a search for gaps reads little of the binlog.
+    private static let checkpointAgeMax = Duration.seconds(30)
 
     init(_ database: LocalDatabase) {
         self.database = database
-        channelMark = database.records.channelMark
+        replicaCheckpoint = database.records.replicaCheckpoint
     }
 
-    /// Sets the mark after the agent has started the channel. Throws if the channel started beyond a gap.
+    /// Sets the checkpoint after the agent has started the replica channel. Throws if the channel started beyond a gap.
     ///
     /// - Parameter starts: How many START SLAVE statements the agent has run since `before`.
-    func channelStarted(at place: BinlogPlace?, from before: DatabaseObservation, starts: UInt64) async throws {
-        guard let place else { return channelMark = nil }
-        var mark = ChannelMark(place: place, before, at: clock.now)
-        // If somebody else has started the channel as well, the next look at the database finds it out.
+    func channelStarted(at place: BinlogCoordinates?, from before: DatabaseObservation, starts: UInt64) async throws {
+        guard let place else { return replicaCheckpoint = nil }
+        var mark = ReplicaCheckpoint(place: place, before, at: clock.now)
+        // Count only the agent's own START SLAVE statements, so that the next poll detects anyone else's.
         mark.starts += starts
-        // Somebody may have set `gtid_slave_pos` since the inspection. The next one then looks at what the binary log lacks.
+        // `gtid_slave_pos` may have been advanced since the inspection. A suspect checkpoint makes the next inspection
+        // search the binlog for the gap.
         if !before.isAllLogged {
             var early = mark
             early.applied = before.binlogPosition
-            if let skipped = try await gap(since: early, through: before.slavePosition, withRows: true) {
+            if let skipped = try await gap(since: early, through: before.slavePosition, ignoringUnlogged: true) {
                 early.isSuspect = true
-                channelMark = early
+                replicaCheckpoint = early
                 throw ControlError.wrongState("somebody made its replica channel skip transactions, \(skipped) first")
             }
         }
-        channelMark = mark
+        replicaCheckpoint = mark
     }
 
-    /// To be asked before a look at the database, for ``moveMark(to:_:)`` after it. Nil while the mark is good enough.
-    func placeForMark() async -> BinlogPlace? {
-        guard let mark = channelMark, clock.now - mark.madeAt > Self.markAgeMax else { return nil }
+    /// The binlog coordinates for a new checkpoint; nil while the current one is recent. Call it before polling the
+    /// server, and ``advanceCheckpoint(to:_:)`` afterwards.
+    func coordinatesForCheckpoint() async -> BinlogCoordinates? {
+        guard let mark = replicaCheckpoint, clock.now - mark.madeAt > Self.checkpointAgeMax else { return nil }
         return await server.binlog?.end()
     }
 
-    func moveMark(to place: BinlogPlace?, _ seen: DatabaseObservation) {
-        guard let place, let mark = channelMark, !mark.isSuspect, mark.starts == seen.channelStarts,
+    func advanceCheckpoint(to place: BinlogCoordinates?, _ seen: DatabaseObservation) {
+        guard let place, let mark = replicaCheckpoint, !mark.isSuspect, mark.starts == seen.channelStarts,
             seen.isAllLogged
         else { return }
-        channelMark = ChannelMark(place: place, seen, at: clock.now)
+        replicaCheckpoint = ReplicaCheckpoint(place: place, seen, at: clock.now)
     }
 
-    /// Whether somebody else has started the replica channel.
+    /// Whether anyone but the agent has started the replica channel since the checkpoint.
     func channelWasStarted(_ seen: DatabaseObservation) -> Bool {
-        channelMark.map { !$0.isSuspect && seen.channelStarts > $0.starts } ?? false
+        replicaCheckpoint.map { !$0.isSuspect && seen.channelStarts > $0.starts } ?? false
     }
 
     /// The first transaction that the replica channel has skipped. The channel is stopped if it may have skipped any.
     func skippedTransaction() async throws -> GTID? {
         let control = try requireControl()
-        guard let mark = channelMark else { return nil }
+        guard let mark = replicaCheckpoint else { return nil }
         let seen = try await control.observe()
         let isStarted = channelWasStarted(seen)
-        // A server that was restarted counts from zero.
+        // A restart resets the server's count of START SLAVE statements.
         let isUnknown = mark.isSuspect || seen.channelStarts < mark.starts
         // Somebody may also have set `gtid_slave_pos` after STOP SLAVE, and left it to the agent to start the channel.
         guard isStarted || isUnknown || !seen.isAllLogged else { return nil }
         _ = try await control.stopApplying()
-        return try await gap(since: mark, through: control.observe().slavePosition, withRows: !isStarted)
+        return try await gap(since: mark, through: control.observe().slavePosition, ignoringUnlogged: !isStarted)
     }
 
-    /// Stops the channel of a replica that has logged statements of its own, and finds the first transaction that it skipped.
+    /// Stops the channel of a replica that has logged statements of its own, and finds the first transaction that it
+    /// skipped.
     ///
     /// A local statement takes the next sequence number. The leader's transaction with that number then fails, but the
     /// parallel applier still commits the rest of its commit group.
     func transactionDisplacedByLocalWrite() async throws -> GTID? {
-        guard let mark = channelMark else { return nil }
+        guard let mark = replicaCheckpoint else { return nil }
         let control = try requireControl()
         let held = try await control.stopApplying()
         let seen = try await control.observe()
-        // `gtid_slave_pos` may lack the rest of that group.
+        // `gtid_slave_pos` may lack the rest of the failed commit group, so add the GTIDs from the binlog.
         let applied = try await readLog { log in try held.gtids.filter { try log.contains($0) } }
         let end = GTIDPosition(applied + seen.slavePosition.gtids)
-        return try await gap(since: mark, through: end, withRows: !channelWasStarted(seen))
+        return try await gap(since: mark, through: end, ignoringUnlogged: !channelWasStarted(seen))
     }
 
-    private func gap(since mark: ChannelMark, through applied: GTIDPosition, withRows: Bool) async throws -> GTID? {
+    private func gap(since mark: ReplicaCheckpoint, through applied: GTIDPosition, ignoringUnlogged: Bool) async throws
+        -> GTID?
+    {
         guard let held = await server.binlog?.transactions(since: mark.place) else { return nil }
         return try await readLog { log in
-            // `gtid_slave_pos` may also name a transaction that is yet to come. Looked for first: the log may get it at any moment.
+            // `gtid_slave_pos` may have been set to a future transaction. Check that first, because the log may receive
+            // it at any moment.
             if let unknown = try applied.gtids.first(where: { try !log.contains($0) }) { return unknown }
-            return try log.firstTransaction(after: mark.applied, through: applied, missingIn: held, withRows: withRows)
+            return try log.firstTransaction(
+                after: mark.applied, through: applied, missingIn: held, ignoringUnlogged: ignoringUnlogged)
         }
     }
-
 }
 
 extension DatabaseObservation {
@@ -108,12 +114,12 @@ extension DatabaseObservation {
 }
 
 extension Log {
-    /// The first whole transaction behind `start`, and not behind `end`, that is not in `held`. Nil also when the log no longer reaches back
-    /// to `start`.
+    /// The first complete transaction after `start` and through `end` that is missing from `held`. Nil also if `start`
+    /// has been purged from the log.
     ///
-    /// - Parameter withRows: whether to pass over transactions that a replica may run without a trace in its binary log.
+    /// - Parameter ignoringUnlogged: Ignores transactions that a replica may apply without writing to its binlog.
     func firstTransaction(
-        after start: GTIDPosition, through end: GTIDPosition, missingIn held: Set<GTID>, withRows: Bool = false
+        after start: GTIDPosition, through end: GTIDPosition, missingIn held: Set<GTID>, ignoringUnlogged: Bool = false
     ) throws(WALError) -> GTID? {
         var next: LSN
         do throws(WALError) { next = try self.start(for: start) } catch {
@@ -132,7 +138,7 @@ extension Log {
                     for sequence in range.first...range.last {
                         let gtid = GTID(domain: range.domain, server: range.server, sequence: sequence)
                         guard !start.covers(gtid), end.covers(gtid), !held.contains(gtid) else { continue }
-                        if withRows, try mayLeaveNoTrace(gtid) { continue }
+                        if ignoringUnlogged, try mayBeUnlogged(gtid) { continue }
                         return gtid
                     }
                 }
@@ -141,7 +147,7 @@ extension Log {
         }
     }
 
-    private func mayLeaveNoTrace(_ gtid: GTID) throws(WALError) -> Bool {
+    private func mayBeUnlogged(_ gtid: GTID) throws(WALError) -> Bool {
         guard let lsn = try locate(gtid),
             let entry = try read(from: lsn, bytesMax: 1).first?.entries().first(where: { $0.gtid == gtid })
         else { return false }

@@ -1,47 +1,47 @@
 import ClusterCore
 import Foundation
 
-/// Reads what `mariadb-binlog` prints, and gives it in steps.
+/// Parses the output of `mariadb-binlog` incrementally into executable steps.
 ///
-/// Each statement ends with the delimiter `/*!*/;`. Comments before it tell which transaction it belongs to, and which tables its rows
-/// are in.
+/// Each statement ends with the delimiter `/*!*/;`. The comments before it name its transaction and the tables of its
+/// rows.
 package struct SourceLogParser {
     package enum Step: Equatable, Sendable {
-        /// A transaction begins. A definition (DDL) commits by itself.
+        /// A transaction begins. `isDefinition` marks a DDL statement, which commits implicitly.
         case begin(GTID, isDefinition: Bool)
-        /// Prepares the session for what follows.
+        /// A statement that sets session state for the statements after it.
         case setting([UInt8])
         case use(database: String, statement: [UInt8])
         case statement([UInt8])
-        /// Changes rows in tables of these databases.
+        /// A BINLOG statement that changes rows in these databases.
         case rows([UInt8], databases: Set<String>)
         case end
-        /// The source has undone the transaction.
+        /// The source server rolled the transaction back.
         case undone
     }
 
     private static let delimiter = Array("/*!*/;\n".utf8)
     private var buffer: [UInt8] = []
-    /// Everything before is done with.
+    /// The offset of the first unparsed byte in `buffer`.
     private var start = 0
-    /// Up to here there is no delimiter.
+    /// The offset up to which `buffer` has been searched for a delimiter without success.
     private var searched = 0
     private var steps: [Step] = []
     private var nextStep = 0
     private var isInTransaction = false
     private var isInGroup = false
     private var hasBegun = false
-    /// Those that the comments before the next statement name.
+    /// The databases that the Table_map comments before the next statement name.
     private var databases: Set<String> = []
 
-    /// The rows of a long statement, which are taken over in pieces.
-    private var rows: RowsSplitter?
-    /// Between the quotes of such a statement.
+    /// Splits the oversized BINLOG statement that is being parsed; nil outside one.
+    private var rows: BinlogStatementSplitter?
+    /// Whether the parser is inside the quoted base64 text of an oversized BINLOG statement.
     private var isInRows = false
     private var isFragment = false
     private let pieceBytesMax: Int
 
-    /// - Parameter pieceBytesMax: Longer statements with rows become several. Each must fit into a packet, and into memory.
+    /// - Parameter pieceBytesMax: Longer BINLOG statements are split, so that each fits into a packet and into memory.
     package init(pieceBytesMax: Int = 8 << 20) { self.pieceBytesMax = pieceBytesMax }
 
     package mutating func feed(_ bytes: [UInt8]) {
@@ -52,7 +52,7 @@ package struct SourceLogParser {
         buffer += bytes
     }
 
-    /// - Returns: nil until more is fed.
+    /// The next step; nil if more input is needed.
     package mutating func next() -> Step? {
         while nextStep == steps.count {
             steps.removeAll(keepingCapacity: true)
@@ -71,7 +71,7 @@ package struct SourceLogParser {
 
     /// The text before the next delimiter.
     private mutating func nextPart() -> [UInt8]? {
-        // The delimiter's `!` is rare; most of a log is digits of base 64.
+        // Search for the delimiter's `!`, which is rare because most of the input is base64.
         let (delimiter, mark) = (Self.delimiter, 2)
         var index = max(searched, start) + mark
         var found: Int?
@@ -91,32 +91,32 @@ package struct SourceLogParser {
         return part
     }
 
-    // MARK: One part
+    // MARK: Parsing one statement
 
     private mutating func read(_ part: [UInt8]) {
-        // After rows that were taken over in pieces.
+        // Only the delimiter remains of a BINLOG statement that was split.
         if part.isEmpty { return }
         defer { if rows == nil { databases = [] } }
         var rest = part[...]
-        // Comments are lines before the statement; those of earlier statements have none after them.
+        // Consume the comment lines that precede the statement.
         while let first = rest.first, first == UInt8(ascii: "#") || first == UInt8(ascii: "\n") {
             let line = rest.prefix { $0 != UInt8(ascii: "\n") }
             read(comment: String(decoding: line, as: UTF8.self))
             rest = rest.dropFirst(line.count + 1)
         }
         guard hasBegun else {
-            // The client's own settings come before the first delimiter.
+            // Skip the text before the first delimiter, which holds settings for the command-line client.
             hasBegun = true
             return
         }
         let isQuery = rest.last == UInt8(ascii: "\n")
         let text = Array(isQuery ? rest.dropLast() : rest)
         let head = String(decoding: text.prefix(60), as: UTF8.self)
-        // The client's character set, and GTIDs: here, the cluster gives its own.
+        // Skip the client's character set command, and GTID settings, because this cluster assigns its own GTIDs.
         if !isQuery, head.hasPrefix("/*") { return }
         if rows != nil, head.hasPrefix("BINLOG @binlog_fragment") { return endRows() }
         if head.hasPrefix("BINLOG ") {
-            // Without tables it describes the format of what follows.
+            // A BINLOG statement without tables carries the format description event.
             return steps.append(databases.isEmpty && !isInGroup ? .setting(text) : .rows(text, databases: databases))
         }
         switch head {
@@ -136,11 +136,12 @@ package struct SourceLogParser {
         }
     }
 
-    // MARK: Long statements with rows
+    // MARK: Oversized BINLOG statements
 
-    /// `BINLOG '…'`, or, from 256 MB on, `SET @binlog_fragment_0 ='…'`, the same with 1, and `BINLOG @binlog_fragment_0, …`.
+    /// Starts to split an oversized `BINLOG '…'`. From 256 MB on, it is printed as `SET @binlog_fragment_0 ='…'`, the
+    /// same with 1, and `BINLOG @binlog_fragment_0, …`.
     ///
-    /// - Returns: whether such a statement has begun.
+    /// - Returns: Whether parsing can continue without more input.
     private mutating func beginRows() -> Bool {
         guard hasBegun, buffer.count - start > pieceBytesMax else { return false }
         while let first = buffer[start...].first, first == UInt8(ascii: "#") || first == UInt8(ascii: "\n") {
@@ -154,12 +155,12 @@ package struct SourceLogParser {
         else { return !steps.isEmpty }
         start = quote + 1
         isInRows = true
-        if rows == nil { rows = RowsSplitter(bytesMax: pieceBytesMax) }
+        if rows == nil { rows = BinlogStatementSplitter(bytesMax: pieceBytesMax) }
         isFragment = head.first == UInt8(ascii: "S")
         return true
     }
 
-    /// - Returns: false when more must be fed first.
+    /// Passes the buffered base64 text to the splitter. Returns false if more input is needed.
     private mutating func readRows() -> Bool {
         guard start < buffer.count else { return false }
         let quote = buffer[start...].firstIndex(of: UInt8(ascii: "'"))
@@ -185,7 +186,8 @@ package struct SourceLogParser {
     }
 
     private mutating func read(comment line: String) {
-        // `#261217 21:08:59 server id 1  end_log_pos 5120 CRC32 0xc4f4bfcf 	GTID 0-1-35 trans`
+        // An event's header comment looks like `#261217 21:08:59 server id 1  end_log_pos 5120 CRC32 0xc4f4bfcf`, a
+        // tab, and `GTID 0-1-35 trans`.
         guard line.hasPrefix("#"), line.contains("server id "), let tab = line.firstIndex(of: "\t") else { return }
         let event = line[tab...].dropFirst()
         if event.hasPrefix("GTID ") {
@@ -198,7 +200,7 @@ package struct SourceLogParser {
         }
     }
 
-    /// Up to the closing quote; quotes in the name are doubled.
+    /// Reads an identifier up to its closing backtick. Backticks within it are doubled.
     private static func name(in text: Substring) -> String? {
         var name = ""
         var rest = text
@@ -213,25 +215,25 @@ package struct SourceLogParser {
     }
 }
 
-/// Makes several BINLOG statements of one that is too long for a packet.
+/// Splits a BINLOG statement that is too long for a packet into several.
 ///
-/// The text is a row of binlog events, each in base 64. First come the descriptions of the tables (Table_map), which each new
-/// statement needs again, and then the rows.
-struct RowsSplitter {
+/// Its text is a sequence of base64-encoded binlog events: first the Table_map events, which each new statement
+/// repeats, and then the row events.
+struct BinlogStatementSplitter {
     private let bytesMax: Int
-    /// From the beginning of an event on, without line breaks.
+    /// The unprocessed base64 text, starting at an event boundary and without line breaks.
     private var text: [UInt8] = []
     private var tables: [UInt8] = []
     private var rows: [UInt8] = []
 
     private static let lineBreak = UInt8(ascii: "\n")
     private static let tableMap: UInt8 = 19
-    /// So many characters hold an event's type and length.
+    /// The number of base64 characters that cover an event's type and length fields.
     private static let headCharacters = 20
 
     init(bytesMax: Int) { self.bytesMax = bytesMax }
 
-    /// - Returns: statements that are complete.
+    /// Consumes more base64 text, and returns the BINLOG statements that are full.
     mutating func add(_ part: ArraySlice<UInt8>) -> [[UInt8]] {
         text += part.lazy.filter { $0 != Self.lineBreak }
         var statements: [[UInt8]] = []
@@ -252,7 +254,7 @@ struct RowsSplitter {
         return statements
     }
 
-    /// The last one.
+    /// Returns a final BINLOG statement with the remaining row events, if there are any.
     mutating func finish() -> [UInt8]? { rows.isEmpty ? nil : takeStatement() }
 
     private mutating func takeStatement() -> [UInt8] {

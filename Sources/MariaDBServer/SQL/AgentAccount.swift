@@ -4,9 +4,10 @@ import MariaDBClient
 import MariaDBWire
 import Platform
 
-/// The agent's own account in a managed server. Root's password and the application's names are the administrator's business.
+/// The agent's own account in a managed server. Root's password and the applications' accounts are left to the
+/// administrator.
 ///
-/// Each start of the server makes it again, without a trace in the binary log, so nobody can lock the agent out for good.
+/// Each server start recreates it with binary logging off, so the agent cannot be locked out permanently.
 package struct AgentAccount: Sendable {
     package static let name = "wolfscale_agent"
     package let password: String
@@ -18,25 +19,26 @@ package struct AgentAccount: Sendable {
             return AgentAccount(password: String(decoding: data, as: UTF8.self))
         }
         let random = (0..<24).map { _ in String(UInt8.random(in: 0...255), radix: 16) }.joined()
-        // Upper case, lower case, a digit and a sign, for servers that check passwords.
+        // The prefix adds upper case, lower case, a digit and a symbol, to satisfy password validation plugins.
         let account = AgentAccount(password: "Ws1-" + random)
         try DurableFile.makeDirectory(paths.run)
         try DurableFile.write(account.password, to: path)
         return account
     }
 
-    /// As `mysql.global_priv` has it.
+    /// The password hash, as stored in `mysql.global_priv`.
     var storedPassword: String { NativePassword.stored(password) }
 
-    /// Makes the account. The first statement keeps the others out of the binary log: they are each server's own.
+    /// The statements that create the account. They are kept out of the binlog, because each server has its own
+    /// password.
     ///
-    /// Plugins that check passwords refuse one that was used before (`password_reuse_check`), and the server refuses a hash in their
-    /// presence unless `strict_password_validation` is off.
+    /// `password_reuse_check` refuses a password that was used before, so a hash is given. With a validation plugin
+    /// loaded, the server accepts a hash only while `strict_password_validation` is off.
     package var statements: [String] {
         [
             "SET SESSION sql_log_bin = 0",
             "SET @strict = @@GLOBAL.strict_password_validation", "SET GLOBAL strict_password_validation = OFF",
-            // One statement: an account without its privileges would be of no use to a session that begins just then.
+            // Create the account and its privileges in one statement, so that no session logs in between the two.
             """
             GRANT ALL PRIVILEGES ON *.* TO '\(Self.name)'@'localhost' \
             IDENTIFIED VIA mysql_native_password USING '\(storedPassword)' WITH GRANT OPTION
@@ -47,8 +49,8 @@ package struct AgentAccount: Sendable {
         ]
     }
 
-    /// Recreates the account if it was dropped or changed. An open session keeps its privileges, but a new one could not
-    /// log in.
+    /// Recreates the account if it was dropped or changed. An open session keeps its privileges, but a new one could
+    /// not log in.
     func restore(_ session: SQLSession) throws(SQLError) {
         let found = try session.execute(
             """
@@ -57,14 +59,14 @@ package struct AgentAccount: Sendable {
             FROM mysql.global_priv WHERE User = ? AND Host = 'localhost'
             """, [.string(Self.name)]
         ).rows.first
-        // Accounts are replicated, so the import of a dump gives all members the password of one.
+        // The password is compared too: accounts are replicated, so importing a dump gives all members the same one.
         if found == [storedPassword, "1", "1", "1"] { return }
         for statement in statements { try session.query(statement) }
         try session.query("SET SESSION sql_log_bin = 1")
     }
 
-    /// Earlier releases gave the OS user that runs the agent a superuser of its own name. If the application is called the same, it
-    /// would be taken for that one.
+    /// A statement that drops the superuser which earlier releases named after the agent's OS user. An application
+    /// account of the same name would be mistaken for it.
     static func removingSuperuser(named user: String) -> String? {
         guard user != "root", user.allSatisfy({ $0.isLetter || $0.isNumber || "_-.".contains($0) }) else { return nil }
         return """

@@ -25,7 +25,7 @@ extension DatabaseControl {
         }
     }
 
-    /// A warning for each account of that name that may do more than an application needs.
+    /// A warning for each account named `user` that has more privileges than an application needs.
     package static func excessRights(of user: String, _ session: SQLSession) throws(SQLError) -> [String] {
         var warnings: [String] = []
         let hosts = try session.execute("SELECT Host FROM mysql.global_priv WHERE User = ?", [.string(user)]).rows
@@ -41,10 +41,11 @@ extension DatabaseControl {
         return warnings
     }
 
-    /// Everything in the application's schemas and nothing beside them: no accounts, no files of the host, no way past `read_only`.
+    /// Grants full access to the application's schemas only: no account management, no host files, no bypass of
+    /// `read_only`.
     ///
-    /// Without a name, these are all schemas but the server's own. The server takes the grant that fits a schema's name best, so a
-    /// harmless one on `mysql` keeps the others out of there.
+    /// Without `database`, this covers all but the system schemas. The server uses the most specific grant for a
+    /// schema, so a harmless grant on `mysql` overrides the wildcard there.
     static func grants(to name: String, on database: String?) -> [String] {
         if let database { return ["GRANT ALL PRIVILEGES ON \(SQLSession.quoted(database)).* TO \(name)"] }
         return [
@@ -52,33 +53,33 @@ extension DatabaseControl {
             "GRANT ALL PRIVILEGES ON `%`.* TO \(name)",
         ]
     }
-
 }
 
-/// Somebody else's replicas at the leader. A semi-synchronous one answers for the followers, and its answers release commits that no follower
-/// has. (I12)
+/// Handles replicas of the primary that are not cluster members. The ACKs of a semi-sync one would release commits that
+/// no follower has. (I12)
 extension DatabaseControl {
-    struct ForeignReplica: Sendable, Hashable {
+    struct ExternalReplica: Sendable, Hashable {
         var user: String
-        /// `address:port`
+        /// The replica's `address:port`, as in the process list.
         var host: String
     }
 
-    /// Disconnects semi-synchronous replicas that are not the agent's, and takes their accounts the right to come back. Others, such as
-    /// readers of binary logs, may lose their connection once.
+    /// Disconnects semi-sync replicas other than the agent, and revokes their accounts' replication privilege. Other
+    /// binlog readers may be disconnected once.
     ///
-    /// - Parameter own: the agent's account.
-    func stopForeignReplicas(except own: String) async throws -> (replicas: [ForeignReplica], revoked: [String]) {
+    /// - Parameter own: The agent's user name.
+    func stopExternalReplicas(except own: String) async throws -> (replicas: [ExternalReplica], revoked: [String]) {
         try await runner.run(deadline: .seconds(10)) { session throws(SQLError) in
-            var found: [ForeignReplica] = []
+            var found: [ExternalReplica] = []
             for row in try Self.dumps(session) where row.replica.user != own {
                 let before = try DatabaseProbe.observe(session).semiSync.clients
                 if before < 2 { break }
                 try Self.disconnect(row.id, session)
-                // Only the number of semi-synchronous replicas tells whether this was one.
+                // Only a drop in the count of semi-sync clients shows that the killed connection was one.
                 if try DatabaseProbe.observe(session).semiSync.clients < before { found.append(row.replica) }
             }
-            // At once: the log would wait for the followers, which may be away. They get it by ``AccountWatch``.
+            // Revoke without logging, because a logged statement would wait for followers that may be offline.
+            // ``AccountWatch`` replicates the change later.
             try session.query("SET SESSION sql_log_bin = 0")
             let revoked = try Self.revoke(Set(found.map(\.user)), session)
             try session.query("SET SESSION sql_log_bin = 1")
@@ -89,9 +90,9 @@ extension DatabaseControl {
         }
     }
 
-    /// From the accounts with these names, and from the roles by which they have it.
+    /// Revokes REPLICATION SLAVE from these users, and from the roles through which they have it.
     ///
-    /// - Returns: who has lost the right.
+    /// - Returns: The accounts and roles that lost the privilege.
     private static func revoke(_ users: Set<String>, _ session: SQLSession) throws(SQLError) -> [String] {
         var holders: [String] = []
         for user in users {
@@ -113,11 +114,11 @@ extension DatabaseControl {
         return holders
     }
 
-    private static func dumps(_ session: SQLSession) throws(SQLError) -> [(id: UInt64, replica: ForeignReplica)] {
+    private static func dumps(_ session: SQLSession) throws(SQLError) -> [(id: UInt64, replica: ExternalReplica)] {
         try session.query("SELECT ID, USER, HOST FROM information_schema.PROCESSLIST WHERE COMMAND LIKE 'Binlog Dump%'")
             .rows.compactMap { row in
                 guard let id = row[0].flatMap({ UInt64($0) }) else { return nil }
-                return (id, ForeignReplica(user: row[1] ?? "", host: row[2] ?? ""))
+                return (id, ExternalReplica(user: row[1] ?? "", host: row[2] ?? ""))
             }
     }
 

@@ -23,17 +23,20 @@ extension DatabaseControl {
         from before: DatabaseObservation, serverID: UInt32, relayPort: Int, user: String, password: String
     ) async throws -> UInt64 {
         try await runner.run(deadline: .seconds(30)) { session throws(SQLError) in
-            // The table of positions is behind the binlog when the server was killed right after a DDL statement, and knows nothing
-            // of what the server wrote as a primary. What is in the binlog is in the engine (both are synced at each commit).
+            // `gtid_slave_pos` is behind the binlog if the server was killed right after a DDL statement, and lacks
+            // what it wrote as a primary. Whatever is in the binlog is also in the engine, as both are synced at each
+            // commit.
             let held = before.position
             let hasNewTable = try Self.makePositionTable(session)
-            // Clients that wait in MASTER_GTID_WAIT hold this statement up, and with it the whole server.
+            // Set `gtid_slave_pos` only if necessary: clients in MASTER_GTID_WAIT block that statement, and with it the
+            // whole server.
             if hasNewTable || before.slavePosition != held {
                 try session.query("SET GLOBAL gtid_slave_pos = '\(held)'")
             }
-            try Self.establish(.replica, serverID: serverID, session)
+            try Self.applySettings(.replica, serverID: serverID, session)
             if !held.isEmpty, try DatabaseProbe.observe(session).binlogState.gtids.isEmpty {
-                // After RESET MASTER. A server that knows no history could never be promoted.
+                // Restore the binlog state after a RESET MASTER. A server without a GTID history could never be
+                // promoted.
                 try session.query("SET GLOBAL gtid_binlog_state = '\(held)'")
             }
             try session.query(
@@ -46,22 +49,27 @@ extension DatabaseControl {
         }
     }
 
-    /// Somebody may tell the channel to skip a transaction, or set another position, at this very moment. That is possible until the SQL
-    /// thread runs, and this thread has nothing to apply before the I/O thread runs.
-    /// - Returns: how many statements have started a thread.
+    /// Starts the replica channel exactly at `position`, even if an administrator sets a skip counter or a position
+    /// concurrently. That is possible only until the SQL thread runs, so this starts the SQL thread, checks, and then
+    /// starts the I/O thread.
+    ///
+    /// - Returns: The number of START SLAVE statements run.
     static func start(at position: GTIDPosition, _ session: SQLSession) throws(SQLError) -> UInt64 {
         var starts: UInt64 = 0
         while true {
-            // With several GTID domains, the server refuses this statement, and also to skip anything.
+            // With several GTID domains the server refuses to set `sql_slave_skip_counter`, even to 0, and skips
+            // nothing.
             if try session.query("SELECT @@global.sql_slave_skip_counter").scalar != "0" {
                 try session.query("SET GLOBAL sql_slave_skip_counter = 0")
             }
             try session.query("START SLAVE SQL_THREAD")
             starts += 1
-            // A SET of the position that began before the thread ran is still under way. This question waits for it, the next does not.
+            // A concurrent `SET gtid_slave_pos` may still be in flight. SHOW SLAVE STATUS waits for it; the next query
+            // would not.
             let channel = try DatabaseProbe.replicaChannels(session).first { $0.name.isEmpty }
             let isThere = try DatabaseProbe.observe(session).slavePosition == position
-            // The I/O thread will ask for what the position was as that statement began, whatever it is now.
+            // The I/O thread will request the position that was set when START SLAVE began, even if it has changed
+            // since.
             let beginsThere = channel?.receivedPosition == position
             if isThere, beginsThere, try session.query("SELECT @@global.sql_slave_skip_counter").scalar == "0" { break }
             try session.query("STOP SLAVE SQL_THREAD")
@@ -71,8 +79,8 @@ extension DatabaseControl {
         return starts + 1
     }
 
-    /// Plugins are not replicated. Without its engine a table cannot be made here, and no follower could ever be promoted if the leader
-    /// died right after it was. Followers load what the leader has, but may not have heard of it yet.
+    /// Loads the storage engine whose absence stopped the applier. Plugins are not replicated, and a leader may die
+    /// before it reports a new one. Without this, no follower could then be promoted.
     private static func installMissingEngine(_ session: SQLSession) throws(SQLError) {
         guard let failure = try DatabaseProbe.replicaChannels(session).first?.sqlFailure, failure.errno == 1286,
             let engine = failure.message.split(separator: "'").dropFirst(2).first(where: { !$0.contains(" ") })
@@ -87,8 +95,9 @@ extension DatabaseControl {
         }
     }
 
-    /// A replica cannot start without this table, and `DROP TABLE` on the leader removes it everywhere.
-    /// - Returns: whether it was missing.
+    /// Recreates `mysql.gtid_slave_pos`, which a replica needs and a `DROP TABLE` on the leader removes everywhere.
+    ///
+    /// - Returns: Whether the table was missing.
     @discardableResult
     static func makePositionTable(_ session: SQLSession) throws(SQLError) -> Bool {
         let known = try session.query(
@@ -114,7 +123,7 @@ extension DatabaseControl {
         }
     }
 
-    /// ``RemoteTables``
+    /// The FEDERATED and SPIDER tables, whose rows are stored on other servers.
     func remoteTables() async throws -> Set<TableName> {
         try await runner.run(deadline: .seconds(60)) { session throws(SQLError) in
             let engines = "('FEDERATED', 'SPIDER')"
@@ -129,7 +138,7 @@ extension DatabaseControl {
 
     // MARK: Resetting the binlog
 
-    /// Tells a server that has lost its history where it stands.
+    /// Resets the binlog of a server that has lost its GTID history, and sets its position.
     func setPosition(_ position: GTIDPosition) async throws {
         try await runner.run(deadline: .seconds(30)) { session throws(SQLError) in
             try session.query("STOP SLAVE")
@@ -143,7 +152,7 @@ extension DatabaseControl {
         try session.query("SET GLOBAL gtid_binlog_state = '\(position)'")
     }
 
-    /// Stops the replica channel, and says what the binary log holds then.
+    /// Stops the replica channel, and returns the resulting binlog state.
     func stopApplying() async throws -> GTIDState {
         try await runner.run(deadline: .seconds(30)) { session throws(SQLError) in
             try session.query("STOP SLAVE")
@@ -151,9 +160,11 @@ extension DatabaseControl {
         }
     }
 
-    /// Resets a stopped replica's binary log to the position that it has applied.
-    /// - Parameter held: what it has at least. `gtid_slave_pos` lacks what it wrote as a primary until it follows again.
-    /// - Returns: that position; nil, with nothing changed, if somebody has written since ``stopApplying()``.
+    /// Resets a stopped replica's binlog to the position that it has applied.
+    ///
+    /// - Parameter held: A position that the server has reached. `gtid_slave_pos` lacks what it wrote as a primary
+    ///   until it follows again.
+    /// - Returns: The new position; nil, with nothing changed, if there was a write since ``stopApplying()``.
     func forgetOwnTransactions(holding held: GTIDPosition, ifStill known: GTIDState) async throws -> GTIDPosition? {
         try await runner.run(deadline: .seconds(30)) { session throws(SQLError) in
             let seen = try DatabaseProbe.observe(session)

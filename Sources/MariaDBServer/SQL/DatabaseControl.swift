@@ -15,7 +15,7 @@ package struct DatabaseControl: Sendable {
 
     func observe() async throws -> DatabaseObservation { try await DatabaseProbe.observe(runner) }
 
-    /// Whether commits may be waiting in it, or clients may write: it was somebody's primary.
+    /// Whether the server is configured as a primary, so that clients may write or commits may be waiting.
     func isPrimary() async throws -> Bool {
         let seen = try await observe()
         return !seen.isReadOnly || seen.semiSync.isEnabled
@@ -25,7 +25,7 @@ package struct DatabaseControl: Sendable {
 
     /// What stopped the replica channel; nil while it runs.
     func channelError() async throws -> String? {
-        let channels = try await runner.run { session throws(SQLError) in try DatabaseProbe.replicaChannels(session) }
+        let channels = try await runner.run(DatabaseProbe.replicaChannels)
         guard let channel = channels.first else { return "the replica channel is gone" }
         if channel.isRunning { return nil }
         if let failure = channel.sqlFailure ?? channel.ioFailure { return "error \(failure.errno): \(failure.message)" }
@@ -33,7 +33,7 @@ package struct DatabaseControl: Sendable {
     }
 
     func waitsForLock() async throws -> Bool {
-        try await runner.run { session throws(SQLError) in try DatabaseProbe.applierWaitsForLock(session) }
+        try await runner.run(DatabaseProbe.applierWaitsForLock)
     }
 
     func unfollow() async throws {
@@ -43,8 +43,8 @@ package struct DatabaseControl: Sendable {
         }
     }
 
-    /// Gives the binary log the last transaction of each domain that it lacks, without a change. The server counts on from there, and the
-    /// capture begins there.
+    /// Logs an empty transaction for the last GTID of each domain in which the binlog is behind `target`. New GTIDs and
+    /// the capture continue from there.
     func logPlaceholders(through target: GTIDPosition, after held: GTIDPosition) async throws {
         try await runner.run { session throws(SQLError) in
             for gtid in target.gtids where !held.covers(gtid) {
@@ -57,9 +57,10 @@ package struct DatabaseControl: Sendable {
         }
     }
 
-    /// Sets what the role needs, except `read_only`, which is the last step of a promotion.
-    static func establish(
-        _ role: DatabaseRules.ServerRole, serverID: UInt32, and more: [DatabaseRules.Setting] = [],
+    /// Sets the global variables that `role` requires, except a primary's `read_only`, which is the last step of a
+    /// promotion.
+    static func applySettings(
+        _ role: DatabaseRules.ServerRole, serverID: UInt32, and more: [DatabaseRules.RequiredVariable] = [],
         _ session: SQLSession
     ) throws(SQLError) {
         var names = DatabaseRules.names
@@ -73,10 +74,12 @@ package struct DatabaseControl: Sendable {
         }
     }
 
-    /// - Parameter acceptance: which statements it accepts from clients.
-    func holdCommits(serverID: UInt32, acceptance: [DatabaseRules.Setting]) async throws {
+    /// Enables semi-sync, so that every commit waits for the agent's ACK.
+    ///
+    /// - Parameter strictness: The variables that decide which client statements the server accepts.
+    func holdCommits(serverID: UInt32, strictness: [DatabaseRules.RequiredVariable]) async throws {
         try await runner.run { session throws(SQLError) in
-            try Self.establish(.primary, serverID: serverID, and: acceptance, session)
+            try Self.applySettings(.primary, serverID: serverID, and: strictness, session)
             try Self.resumeSemiSync(session)
             let row =
                 try session.query(
@@ -95,9 +98,9 @@ package struct DatabaseControl: Sendable {
         }
     }
 
-    /// After a commit that waited for longer than `rpl_semi_sync_master_timeout`, commits wait no more, although semi-sync is enabled.
-    /// Under load that stays so: an answer would have to be ahead of every commit. Off and on again puts it right. No commit may wait
-    /// then, since this would release it.
+    /// Toggles semi-sync if it has fallen back to asynchronous mode after `rpl_semi_sync_master_timeout`. Under load it
+    /// never recovers automatically, since an ACK would have to catch up with every commit. No commit may be waiting,
+    /// because toggling would release it.
     private static func resumeSemiSync(_ session: SQLSession) throws(SQLError) {
         let seen = try DatabaseProbe.observe(session).semiSync
         guard seen.isEnabled, !seen.isHolding, seen.waitingSessions == 0 else { return }
@@ -112,10 +115,10 @@ package struct DatabaseControl: Sendable {
         }
     }
 
-    /// A replica notes all of the leader's events as `SLAVESIDE_DISABLED`. A new leader enables them, and the followers hear of it through
-    /// the log.
+    /// Enables scheduled events on a new leader, the only member that runs them. A replica stores them all as
+    /// `SLAVESIDE_DISABLED`. The change reaches the followers through the log.
     ///
-    /// - Parameter disabled: Those that somebody had switched off, as `schema.name`.
+    /// - Parameter disabled: The events that an administrator has disabled, as `schema.name`.
     func enableEvents(except disabled: Set<String>) async throws {
         let failures = try await runner.run(deadline: .seconds(60)) { session throws(SQLError) in
             try EventScheduler.enableEvents(session) { $1 == "SLAVESIDE_DISABLED" && !disabled.contains($0) }
@@ -123,8 +126,8 @@ package struct DatabaseControl: Sendable {
         for failure in failures { logger.warning("\(failure)") }
     }
 
-    /// Of a primary: what ``enableEvents(except:)`` must leave as it is after the next failover. Those that it left so itself still say
-    /// `SLAVESIDE_DISABLED`.
+    /// The primary's scheduled events that must stay disabled after a failover. This includes those that its own
+    /// promotion left as `SLAVESIDE_DISABLED`.
     static func disabledEvents(_ session: SQLSession) throws(SQLError) -> [String] {
         try session.query("SELECT CONCAT(db, '.', name) FROM mysql.event WHERE status <> 'ENABLED' ORDER BY 1").rows
             .compactMap { $0[0] }
@@ -132,9 +135,9 @@ package struct DatabaseControl: Sendable {
 
     // MARK: Demotion
 
-    /// Waits for transactions that have written, commits under way included, while new writes wait behind it. One of the former may
-    /// itself wait for a row that one of the latter has locked (`SELECT … FOR UPDATE`), which neither the server's metadata locks nor
-    /// InnoDB sees as a deadlock. So each attempt is short, and lets go before the next.
+    /// Sets `read_only`, which waits for transactions that have written and for commits in flight, while new writes
+    /// queue behind it. An open transaction may need a row that a queued one has locked (`SELECT … FOR UPDATE`), and
+    /// neither the metadata locks nor InnoDB detect that deadlock. So each attempt times out quickly.
     func closeWrites(clock: any NodeClock) async throws {
         for attempt in 1..<10 {
             if try await tryClosingWrites() { return }
@@ -148,10 +151,10 @@ package struct DatabaseControl: Sendable {
 
     private static let retryStep = Duration.milliseconds(50)
 
-    /// - Returns: false when transactions were in the way for a second.
+    /// Tries once to set `read_only`. Returns false if transactions blocked it for a second.
     private func tryClosingWrites() async throws -> Bool {
         try await runner.run(deadline: .seconds(15)) { session throws(SQLError) in
-            // An event's account may write to a read-only server.
+            // Stop the event scheduler, because an event's definer may be privileged to write to a read-only server.
             try EventScheduler.switchEvents(on: false, session)
             try session.query("SET SESSION lock_wait_timeout = 1")
             return try session.attempt("SET GLOBAL read_only = ON", tolerating: ServerErrno.lockWaitTimeout)
@@ -162,8 +165,9 @@ package struct DatabaseControl: Sendable {
         try await runner.query("SET GLOBAL rpl_semi_sync_master_enabled = OFF")
     }
 
-    /// Stops the channels that somebody has made on a leader: they write to a read-only server, too.
-    /// - Returns: the names of those that ran.
+    /// Stops the replica channels that an administrator has set up on a primary, because they ignore `read_only`.
+    ///
+    /// - Returns: The names of the channels that were running.
     func stopChannels() async throws -> [String] {
         try await runner.run(deadline: .seconds(30)) { session throws(SQLError) in
             let names = try DatabaseProbe.replicaChannels(session).filter { $0.io != .stopped || $0.isApplying }.map(
@@ -180,8 +184,8 @@ package struct DatabaseControl: Sendable {
         }
     }
 
-    /// Ends clients' sessions on a server that is read-only: a privileged one could still write. A commit that waits for its quorum is left in
-    /// peace, since KILL without SOFT would let it through.
+    /// Disconnects the clients of a read-only server, because privileged ones could still write. KILL SOFT leaves a
+    /// commit waiting for its quorum; a plain KILL would release it.
     func disconnectClients(except other: UInt? = nil) async throws {
         try await runner.run(deadline: .seconds(10)) { session throws(SQLError) in
             let own = session.threadID
@@ -197,20 +201,20 @@ package struct DatabaseControl: Sendable {
             }
         }
     }
-
 }
 
-/// Keeps everybody from writing to a leader that hands over, whatever their privileges. `read_only` does not stop accounts with
-/// `ALL PRIVILEGES ON *.*`, nor events and replica channels.
+/// Blocks all writes on a primary during a switchover. `read_only` does not stop accounts with `ALL PRIVILEGES ON *.*`,
+/// scheduled events or replica channels.
 ///
-/// The global read lock makes statements wait before they begin, so one that is killed then has done nothing. `BACKUP STAGE` does not: it would
-/// leave an account behind that nobody has logged. The lock belongs to a session, so it ends with the agent at the latest.
+/// The global read lock blocks statements before they begin, so killing one has no side effects. With `BACKUP STAGE`, a
+/// killed statement could leave an unlogged account behind. The lock belongs to a session, so it never outlives the
+/// agent.
 struct WriteBarrier: Sendable {
     private let runner: SQLRunner
-    /// Of its session, which must not be ended with the clients'.
+    /// The connection ID of the session that holds the lock, which must be spared when clients are disconnected.
     let threadID: UInt
 
-    /// Returns when nobody can write any more. Commits that wait for their quorum go through first.
+    /// Acquires the global read lock. Commits that wait for their quorum complete first.
     init(_ server: SQLConfiguration) async throws {
         runner = SQLRunner(server, name: "write-barrier", keepsTransactions: true)
         do throws(SQLError) {
@@ -226,7 +230,7 @@ struct WriteBarrier: Sendable {
         }
     }
 
-    /// Whoever waits for it goes on.
+    /// Releases the global read lock, so that blocked statements continue.
     func remove() { runner.close() }
 }
 
@@ -236,7 +240,7 @@ enum ServerErrno {
     /// The target of a KILL statement has already disconnected.
     static let unknownThread: UInt32 = 1094
     static let lockWaitTimeout: UInt32 = 1205
-    /// XAER_RMFAIL
+    /// XAER_RMFAIL: the statement is not allowed in the XA transaction's current state.
     static let wrongXAState: UInt32 = 1399
 }
 

@@ -1,22 +1,23 @@
 import ClusterCore
 import Probes
 
-/// What a database must be, so that it can serve in its role. Compared with what it is once a second: whoever changed it, and however.
+/// The settings and replication state that a primary or a replica must have. Every poll compares the server with them,
+/// whoever may have changed it.
 package enum DatabaseRules {
     enum ServerRole: Sendable, Equatable {
-        /// It takes writes, and each waits for its quorum.
+        /// The server takes writes, and each commit waits for its quorum.
         case primary
-        /// It applies the log.
+        /// The server is read-only, and applies the replicated log.
         case replica
     }
 
     /// A global variable that must have a value.
-    package struct Setting: Sendable, Equatable {
+    package struct RequiredVariable: Sendable, Equatable {
         var name: String
         var value: String
-        /// A server without the variable is right.
+        /// Whether a server that lacks the variable also meets the requirement.
         var isOptional = false
-        /// A lower number is right as well.
+        /// Whether `value` is an upper bound rather than an exact value.
         var isMaximum = false
 
         func isMet(by found: String) -> Bool {
@@ -34,94 +35,100 @@ package enum DatabaseRules {
         }
     }
 
-    /// Everything that one look at a database gives.
-    struct Findings: Sendable {
+    /// The server state that one poll has collected.
+    struct PolledState: Sendable {
         var observation: DatabaseObservation
-        /// Of ``names``; those that the server lacks are missing.
+        /// The values of the checked global variables, without those that the server lacks.
         var variables: [String: String]
         var channel: ReplicaChannel?
-        /// What the agent captured from it before the look: all of that is in its binary log.
+        /// The GTID position that the agent had captured before the poll. The binlog must contain all of it.
         var captured: GTIDPosition
-        /// Commits wait although everything that was captured is committed, and did so at the look before.
-        var waitsInVain = false
-        /// Of a replica: what its binary log has of its own, and the cluster's log has not.
-        var stray: GTID?
-        /// Of a replica: somebody else than the agent has started its channel.
+        /// Whether commits have waited for two polls, although everything captured is committed.
+        var hasLostAck = false
+        /// A transaction that was written directly to a replica, and is missing from the log.
+        var localWrite: GTID?
+        /// Whether anyone but the agent has started the replica channel.
         var channelWasStarted = false
     }
 
     enum Deviation: Sendable, Equatable {
-        /// Taking its role anew puts it right.
+        /// A deviation that is repaired by setting up the server's role again.
         case repairable(String)
-        /// Its binary log began anew, so nobody knows any more what it has confirmed.
+        /// The primary's binlog was reset, so it is unknown which commits it has confirmed.
         case historyLost(String)
     }
 
-    /// Of every database.
+    /// The settings that both primaries and replicas need.
     static let common = [
-        // A follower waits for the end of an ALTER TABLE whose beginning it has, without end if the leader died in between.
-        Setting(name: "binlog_alter_two_phase", value: "OFF", isOptional: true),
-        Setting(name: "binlog_checksum", value: "CRC32"), Setting(name: "binlog_format", value: "ROW"),
-        Setting(name: "gtid_domain_id", value: "0"), Setting(name: "gtid_strict_mode", value: "ON"),
-        Setting(name: "innodb_flush_log_at_trx_commit", value: "1"),
-        // Definitions are adapted for followers, which needs their text. The log and the links compress anyway.
-        Setting(name: "log_bin_compress", value: "OFF"),
-        Setting(name: "log_bin_trust_function_creators", value: "ON"),
-        Setting(name: "rpl_semi_sync_master_timeout", value: "18446744073709551615"),
-        Setting(name: "rpl_semi_sync_master_wait_no_slave", value: "ON"),
-        Setting(name: "rpl_semi_sync_master_wait_point", value: "AFTER_SYNC"),
-        Setting(name: "rpl_semi_sync_slave_enabled", value: "ON"),
-        Setting(name: "slave_connections_needed_for_purge", value: "0", isOptional: true),
-        Setting(name: "sync_binlog", value: "1"),
+        // With two-phase ALTER TABLE, a follower would wait forever for the second phase if the leader died after the
+        // first.
+        RequiredVariable(name: "binlog_alter_two_phase", value: "OFF", isOptional: true),
+        RequiredVariable(name: "binlog_checksum", value: "CRC32"),
+        RequiredVariable(name: "binlog_format", value: "ROW"),
+        RequiredVariable(name: "gtid_domain_id", value: "0"), RequiredVariable(name: "gtid_strict_mode", value: "ON"),
+        RequiredVariable(name: "innodb_flush_log_at_trx_commit", value: "1"),
+        // DDL statements are rewritten for followers, which needs their plain text. The log and the links compress
+        // anyway.
+        RequiredVariable(name: "log_bin_compress", value: "OFF"),
+        RequiredVariable(name: "log_bin_trust_function_creators", value: "ON"),
+        RequiredVariable(name: "rpl_semi_sync_master_timeout", value: "18446744073709551615"),
+        RequiredVariable(name: "rpl_semi_sync_master_wait_no_slave", value: "ON"),
+        RequiredVariable(name: "rpl_semi_sync_master_wait_point", value: "AFTER_SYNC"),
+        RequiredVariable(name: "rpl_semi_sync_slave_enabled", value: "ON"),
+        RequiredVariable(name: "slave_connections_needed_for_purge", value: "0", isOptional: true),
+        RequiredVariable(name: "sync_binlog", value: "1"),
     ]
 
-    private static let ofPrimary = [
-        // An update writes a value twice into one event. No binlog stream carries an event over 1 GB: no commit would get its quorum.
-        Setting(name: "max_allowed_packet", value: "268435456", isMaximum: true),
-        // It also ends the wait of a COMMIT for its quorum, with an OK to the client.
-        Setting(name: "max_statement_time", value: "0", isMaximum: true),
-        Setting(name: "read_only", value: "OFF"), Setting(name: "rpl_semi_sync_master_enabled", value: "ON"),
+    private static let primarySettings = [
+        // An UPDATE logs a value twice in one event. A binlog stream cannot carry an event over 1 GB, which would block
+        // all commits.
+        RequiredVariable(name: "max_allowed_packet", value: "268435456", isMaximum: true),
+        // A statement timeout would also end a COMMIT's wait for its quorum, and return OK to the client.
+        RequiredVariable(name: "max_statement_time", value: "0", isMaximum: true),
+        RequiredVariable(name: "read_only", value: "OFF"),
+        RequiredVariable(name: "rpl_semi_sync_master_enabled", value: "ON"),
     ]
 
-    /// They decide which statements a server accepts. A replica must accept whatever the leader accepted; a new leader gets what its
-    /// administrator configured, or these values.
-    static let acceptance = [
-        Setting(name: "innodb_force_primary_key", value: "OFF"), Setting(name: "innodb_strict_mode", value: "ON"),
-        Setting(name: "strict_password_validation", value: "ON"),
+    /// The variables that decide which statements a server accepts. A replica must accept whatever the leader did. A
+    /// new leader gets the configured values, or these defaults.
+    static let strictness = [
+        RequiredVariable(name: "innodb_force_primary_key", value: "OFF"),
+        RequiredVariable(name: "innodb_strict_mode", value: "ON"),
+        RequiredVariable(name: "strict_password_validation", value: "ON"),
     ]
 
-    /// With one of them, a replica silently leaves out what the leader has confirmed.
+    /// Replication filters must be empty, or a replica would silently skip confirmed writes.
     private static let filters = [
         "replicate_do_db", "replicate_do_table", "replicate_ignore_db", "replicate_ignore_table",
         "replicate_rewrite_db", "replicate_wild_do_table", "replicate_wild_ignore_table",
-    ].map { Setting(name: $0, value: "", isOptional: true) }
+    ].map { RequiredVariable(name: $0, value: "", isOptional: true) }
 
-    private static let ofReplica: [Setting] =
-        acceptance.map { Setting(name: $0.name, value: "OFF", isOptional: true) } + filters + [
-            Setting(name: "event_scheduler", value: "OFF"), Setting(name: "read_only", value: "ON"),
-            Setting(name: "rpl_semi_sync_master_enabled", value: "OFF"),
-            Setting(name: "replicate_events_marked_for_skip", value: "REPLICATE"),
+    private static let replicaSettings: [RequiredVariable] =
+        strictness.map { RequiredVariable(name: $0.name, value: "OFF", isOptional: true) } + filters + [
+            RequiredVariable(name: "event_scheduler", value: "OFF"), RequiredVariable(name: "read_only", value: "ON"),
+            RequiredVariable(name: "rpl_semi_sync_master_enabled", value: "OFF"),
+            RequiredVariable(name: "replicate_events_marked_for_skip", value: "REPLICATE"),
             // IDEMPOTENT ignores rows that are missing or there already.
-            Setting(name: "slave_exec_mode", value: "STRICT"),
-            // The leader's triggers have run: what they wrote is in the log.
-            Setting(name: "slave_run_triggers_for_rbr", value: "NO"),
+            RequiredVariable(name: "slave_exec_mode", value: "STRICT"),
+            // Triggers have already run on the leader, and their row changes are in the log.
+            RequiredVariable(name: "slave_run_triggers_for_rbr", value: "NO"),
         ]
 
-    static func settings(_ role: ServerRole, serverID: UInt32) -> [Setting] {
-        let own = role == .primary ? ofPrimary : ofReplica
-        return common + [Setting(name: "server_id", value: "\(serverID)")] + own
+    static func settings(_ role: ServerRole, serverID: UInt32) -> [RequiredVariable] {
+        let own = role == .primary ? primarySettings : replicaSettings
+        return common + [RequiredVariable(name: "server_id", value: "\(serverID)")] + own
     }
 
     /// The value that the agent sets on a leader in place of `value`; nil if it leaves the variable alone.
     package static func correction(of name: String, _ value: String) -> String? {
-        (common + ofPrimary).first { $0.name == name && !$0.isMet(by: value) }?.value
+        (common + primarySettings).first { $0.name == name && !$0.isMet(by: value) }?.value
     }
 
     /// Every variable that matters to one role or the other.
-    static let names: [String] = (common + ofPrimary + ofReplica).map(\.name) + ["server_id"]
+    static let names: [String] = (common + primarySettings + replicaSettings).map(\.name) + ["server_id"]
 
-    /// The first thing that is wrong, in one sentence; nil when the database is as it must be.
-    static func deviation(_ found: Findings, _ role: ServerRole, serverID: UInt32) -> Deviation? {
+    /// The first requirement of `role` that the server violates; nil if it meets all.
+    static func deviation(_ found: PolledState, _ role: ServerRole, serverID: UInt32) -> Deviation? {
         if role == .primary, !found.observation.binlogPosition.covers(found.captured) {
             return .historyLost("its binary log was reset (RESET MASTER)")
         }
@@ -140,17 +147,19 @@ package enum DatabaseRules {
         }
     }
 
-    private static func primaryDeviation(_ found: Findings) -> Deviation? {
+    private static func primaryDeviation(_ found: PolledState) -> Deviation? {
         if !found.observation.semiSync.isHolding {
             return .repairable("semi-sync had switched itself off: commits did not wait for their quorum")
         }
         if found.observation.semiSync.clients == 0 { return .repairable("its commits did not wait for the agent") }
-        if found.waitsInVain { return .repairable("commits were waiting for an acknowledgement that was sent before") }
+        if found.hasLostAck { return .repairable("commits were waiting for an acknowledgement that was sent before") }
         return nil
     }
 
-    private static func replicaDeviation(_ found: Findings) -> Deviation? {
-        if let stray = found.stray { return .repairable("somebody wrote to it directly (transaction \(stray))") }
+    private static func replicaDeviation(_ found: PolledState) -> Deviation? {
+        if let localWrite = found.localWrite {
+            return .repairable("somebody wrote to it directly (transaction \(localWrite))")
+        }
         guard let channel = found.channel else { return .repairable("its replica channel was removed") }
         if channel.io == .stopped, channel.ioFailure == nil { return .repairable("its replica channel was stopped") }
         if !channel.isApplying, channel.sqlFailure == nil { return .repairable("its replica channel was stopped") }

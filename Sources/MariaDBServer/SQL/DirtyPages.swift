@@ -1,25 +1,26 @@
 import MariaDBClient
 
-/// Changed pages that are in the server's memory only.
+/// Flushes the dirty pages of InnoDB's buffer pool.
 enum DirtyPages {
     private static let fewEnough = 10
 
-    /// Has them written before a copy: `mariadb-backup` waits long for each table whose first page is not on disk yet. Clients go on.
+    /// Flushes before a physical copy, because `mariadb-backup` waits long for each table whose first page is not on
+    /// disk yet. Clients are not blocked.
     static func write(_ login: SQLConfiguration, within limit: Duration) async throws {
-        // Not the driver's session, for which a switchover may wait.
+        // Use a separate session, so that a switchover does not wait for the flush.
         let runner = SQLRunner(login, deadline: limit + .seconds(5), name: "dirty-pages")
         defer { runner.close(interrupting: false) }
         try await runner.run { session throws(SQLError) in
-            // With ORACLE, blocks have another syntax.
+            // With `sql_mode = ORACLE`, compound statements have a different syntax.
             try session.query("SET SESSION sql_mode = ''")
             try session.query(statement(within: limit))
         }
     }
 
-    /// One statement, so that the server puts the setting back also if the agent dies meanwhile. A setting of 0 is left alone: the
-    /// statement of that agent may still run.
+    /// The flush as one compound statement, so that the server restores `innodb_max_dirty_pages_pct` even if the agent
+    /// dies. A value of 0 is left alone, because a dead agent's statement may still be running.
     ///
-    /// Under load, there are always new pages. The server writes the oldest first, so it is enough that it writes as many as there were.
+    /// Under load there are always dirty pages. The oldest are flushed first, so flushing the initial number is enough.
     static func statement(within limit: Duration) -> String {
         let (dirty, written) = (pages("DIRTY"), pages("FLUSHED"))
         return """

@@ -9,11 +9,12 @@ import Platform
 import Probes
 import Replication
 
-/// An existing server that somebody else set up (`database.managed = false`): fenced and started by the configured commands, which
-/// run through `/bin/sh`. Its settings are the administrator's; they are checked before anything is done with it.
+/// A server that the administrator runs (`database.managed = false`). The agent fences and starts it with the
+/// configured `/bin/sh` commands, and checks its settings before using it.
 package struct AttachedServer: DatabaseServer, RunningServer {
     package let administration: SQLConfiguration
-    /// Becomes its server id: Snowflake ids, GTIDs and the refill of its own transactions rest on it.
+    /// The node number becomes the `server_id`. Snowflake IDs, GTIDs and the replay of the server's own transactions
+    /// depend on it.
     let number: NodeNumber
     let startCommand: String
     let fenceCommand: String
@@ -62,7 +63,7 @@ package struct AttachedServer: DatabaseServer, RunningServer {
         return StartedServer(process: self, adopted: adopted)
     }
 
-    /// What it holds before it is in a cluster; nil when it is empty. Starts it if it does not run.
+    /// The GTID state of a server that is not yet in a cluster; nil if it is empty. Starts the server if necessary.
     package func heldTransactions() async throws -> GTIDState? {
         _ = try await start()
         return try await withSession(on: threads) { session in
@@ -75,7 +76,8 @@ package struct AttachedServer: DatabaseServer, RunningServer {
             let seen = try DatabaseProbe.observe(session)
             if seen.position.isEmpty {
                 if tables == "0" { return nil }
-                // Its binary log is new. Members that join are told from the data by a transaction, so there must be one.
+                // The server has data but an empty binlog. Log one transaction, so that joining members can see that
+                // they lack data.
                 try session.query("CREATE DATABASE IF NOT EXISTS mysql")
             }
             var held = try DatabaseProbe.observe(session).binlogState
@@ -104,21 +106,21 @@ package struct AttachedServer: DatabaseServer, RunningServer {
     package var binlog: BinlogDirectory? { nil }
     package var agentAccount: AgentAccount? { nil }
 
-    /// Nobody knows what it was before it became a replica.
-    package var acceptance: [DatabaseRules.Setting] { DatabaseRules.acceptance }
+    /// An attached primary gets the default values, because its settings from before it was a replica are unknown.
+    package var strictness: [DatabaseRules.RequiredVariable] { DatabaseRules.strictness }
 
-    /// `event_scheduler = DISABLED` in its option file keeps them from running.
+    /// Scheduled events always run on an attached primary, unless its option file has `event_scheduler = DISABLED`.
     package var runsEvents: Bool { true }
 
-    // The agent has no access to the server's files, and does not stop it in order.
-    package func copySource(isPrimary: Bool) throws -> CopyDonor.Source { throw Self.copiesByHand }
-    package func copyReceiver() throws -> CopyReceiver { throw Self.copiesByHand }
-    package func check(_ copy: CopyBeginning) throws { throw Self.copiesByHand }
-    package func makeRoom(for copy: CopyBeginning) throws { throw Self.copiesByHand }
-    package func finishReplacing() throws { throw Self.copiesByHand }
+    // An attached server cannot be copied: the agent can neither access its files nor shut it down.
+    package func copySource(isPrimary: Bool) throws -> CopyDonor.Source { throw Self.copiesUnsupported }
+    package func copyReceiver() throws -> CopyReceiver { throw Self.copiesUnsupported }
+    package func check(_ copy: CopyBeginning) throws { throw Self.copiesUnsupported }
+    package func makeRoom(for copy: CopyBeginning) throws { throw Self.copiesUnsupported }
+    package func finishReplacing() throws { throw Self.copiesUnsupported }
     package func removeReplaced() throws {}
 
-    private static let copiesByHand = ControlError.wrongState(
+    private static let copiesUnsupported = ControlError.wrongState(
         "the agent copies only servers that it runs itself (database.managed = true). For this one, follow \"Replace a database by hand\" "
             + "in /usr/share/doc/wolfscale/docs/maintain.md")
 
@@ -133,13 +135,12 @@ package struct AttachedServer: DatabaseServer, RunningServer {
         }
     }
 
-    /// Left running: it was not the agent that set it up.
+    /// An attached server is left running, because the agent does not own it.
     func stop() async throws {}
-
 }
 
-/// Whether an attached server is as the guarantee needs it. Its settings are the administrator's, so the agent touches nothing before
-/// they are right.
+/// Checks that an attached server's settings keep confirmed writes safe. They are the administrator's, so the agent
+/// changes nothing until they are correct.
 package struct AttachedServerCheck {
     package let administration: SQLConfiguration
 
@@ -147,27 +148,27 @@ package struct AttachedServerCheck {
         self.administration = administration
     }
 
-    package enum Outcome {
-        /// Every requirement, met or not.
+    package enum CheckResult {
+        /// The login succeeded. Lists every required setting, and whether it is met.
         case answered([Requirement])
-        /// Nothing listens, or not in time; `database.start_command` may help.
+        /// The connection failed or timed out; `database.start_command` may help.
         case notRunning(String)
-        /// It answers, and not to this account.
+        /// The server runs, but rejects the agent's account.
         case refused(String)
     }
 
-    /// Blocks for a few seconds at most.
-    package func run() -> Outcome {
+    /// Logs in and reads the server's settings. Blocks for a few seconds at most.
+    package func run() -> CheckResult {
         var configuration = administration
         configuration.connectTimeout = .seconds(3)
         configuration.readTimeout = .seconds(3)
         do throws(SQLError) {
             let session = try SQLSession(configuration)
             defer { session.close() }
-            // The agent sets server_id itself.
+            // `server_id` is not checked, because the agent sets it.
             return .answered(try RequirementCheck.run(session))
         } catch {
-            // Errors from 2000 on are the client library's: nobody is there.
+            // Errors 2000 to 2999 come from the client library, and mean that no server answered.
             let isServer = error.errno > 0 && !(2_000..<3_000).contains(error.errno)
             return isServer
                 ? .refused(
@@ -177,7 +178,7 @@ package struct AttachedServerCheck {
         }
     }
 
-    /// What stands in the way, with the lines that fix it; nil when nothing does.
+    /// An error message with the unmet requirements and the option lines that fix them; nil if all are met.
     package static func complaint(_ requirements: [Requirement], at address: String) -> String? {
         let unmet = requirements.filter { !$0.isMet && $0.weight == .required }
         guard !unmet.isEmpty else { return nil }
@@ -188,7 +189,7 @@ package struct AttachedServerCheck {
 }
 
 extension Requirement {
-    /// `sync_binlog = 1   (it has 0: a power loss may …)`
+    /// The requirement as one line of advice: `sync_binlog = 1   (it has 0: a power loss may …)`
     package var sentence: String {
         let has = found.map { $0.isEmpty ? "nothing" : $0 } ?? "no such variable"
         return "\(remedy)   (it has \(has): \(reason))"

@@ -3,59 +3,59 @@ import DataTransfer
 import MariaDBClient
 import NIOPosix
 
-/// A server that the agent looks after: one that it runs itself (``ManagedServer``), or one that somebody else set up
+/// A MariaDB server under the agent's control, run either by the agent (``ManagedServer``) or by the administrator
 /// (``AttachedServer``).
 package protocol DatabaseServer: Sendable {
     /// How the agent logs in for administration.
     var administration: SQLConfiguration { get }
 
-    /// Nil where the agent has no access to the server's files.
+    /// The error log, the schema files and the binlog are nil if the agent has no access to the server's files.
     var errorLog: ErrorLog? { get }
     var schemaFiles: SchemaFiles? { get }
     var binlog: BinlogDirectory? { get }
     /// The account that the agent maintains for itself; nil if the administrator provides one.
     var agentAccount: AgentAccount? { get }
 
-    /// Adopts the server when it runs and starts it when not; returns when it answers.
+    /// Adopts the server if it is running, and starts it otherwise. Returns when it accepts logins.
     func start() async throws -> StartedServer
 
-    /// ``DatabaseRules/acceptance`` as the administrator wants it.
-    var acceptance: [DatabaseRules.Setting] { get }
+    /// The configured values of the variables that decide which statements the server accepts as a primary.
+    var strictness: [DatabaseRules.RequiredVariable] { get }
 
-    /// Whether the events of the schemas run here while this server takes writes.
+    /// Whether the event scheduler runs while this server is the primary.
     var runsEvents: Bool { get }
 
     // MARK: Copies
 
     /// What `mariadb-backup` needs to copy this server while it runs.
     func copySource(isPrimary: Bool) throws -> CopyDonor.Source
-    /// Takes in a copy of another member's data, beside this server's own.
+    /// A receiver that stores a copy of another member's data beside this server's data directory.
     func copyReceiver() throws -> CopyReceiver
-    /// Refuses a copy that this server cannot take in. It still runs.
+    /// Throws if this host cannot use or store the copy. Called while the server still runs.
     func check(_ copy: CopyBeginning) throws
-    /// Removes the old data if there is no room for both. This server is stopped.
+    /// Removes the old data if the disk cannot hold the copy as well. The server must be stopped.
     func makeRoom(for copy: CopyBeginning) throws
-    /// Puts a whole copy in the place of this server's data.
+    /// Replaces this server's data directory with the completed copy.
     func finishReplacing() throws
-    /// Removes what ``finishReplacing()`` set aside.
+    /// Deletes the old data directory that ``finishReplacing()`` set aside.
     func removeReplaced() throws
 }
 
 package struct StartedServer: Sendable {
     var process: any RunningServer
-    /// It ran already.
+    /// Whether the server was already running.
     var adopted: Bool
-    /// It was installed just now, and is empty.
+    /// Whether the data directory was just installed, and is empty.
     var isNew = false
-    /// It is the first server to run on a copy.
+    /// Whether this is the first start on a copy of another member's data.
     var isCopy = false
 }
 
-/// A server that runs.
+/// The handle with which a running server is stopped.
 protocol RunningServer: Sendable {
-    /// Ends it at once, without giving a waiting commit the chance to go through; returns when it is gone.
+    /// Kills the server so that no waiting commit can complete. Returns when it has exited.
     func fence() async throws
-    /// Ends it in order. Only for a server in which no commit waits.
+    /// Shuts the server down cleanly. Safe only if no commit waits for its quorum.
     func stop() async throws
 }
 
@@ -88,6 +88,6 @@ extension DatabaseServer {
         } catch { return (error as? SQLError)?.hasNoListener == true ? .noListener : .failed }
     }
 
-    /// Whether it accepts a login now.
+    /// Whether the server accepts the agent's login.
     func answers(_ threads: NIOThreadPool) async -> Bool { await attemptLogin(threads) == .succeeded }
 }

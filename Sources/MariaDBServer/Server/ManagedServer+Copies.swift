@@ -53,10 +53,10 @@ extension ManagedServer {
         _ = try room(for: copy)
     }
 
-    /// The copy is made beside the files, and renamed.
+    /// Checks that a copy can be created beside the data directory, and renamed into its place.
     private func requireReplaceable() throws(CopyError) {
         var (own, folder) = (stat(), stat())
-        guard stat(folderOfFiles, &folder) == 0, access(folderOfFiles, W_OK) == 0,
+        guard stat(parentDirectory, &folder) == 0, access(parentDirectory, W_OK) == 0,
             stat(paths.files, &own) != 0 || own.st_dev == folder.st_dev
         else {
             throw CopyError(
@@ -65,9 +65,9 @@ extension ManagedServer {
         }
     }
 
-    private var folderOfFiles: String { URL(fileURLWithPath: paths.files).deletingLastPathComponent().path }
+    private var parentDirectory: String { URL(fileURLWithPath: paths.files).deletingLastPathComponent().path }
 
-    /// Half of a copy that was interrupted, and what an earlier one has replaced.
+    /// Deletes an interrupted copy, and the old data directory that an earlier copy replaced.
     func removeLeftovers() throws {
         for path in [paths.copy, paths.replaced] { try DurableFile.remove(path) }
     }
@@ -83,15 +83,16 @@ extension ManagedServer {
 
     private func room(for copy: CopyBeginning) throws -> CopyDiskSpace {
         try CopyDiskSpace.find(
-            dataBytes: copy.dataBytes, freeBytes: try DiskSpace(of: folderOfFiles).availableBytes,
-            oldBytes: UnloggedWrites(paths: paths).areSuspected ? 0 : DirectorySize.bytes(of: paths.files),
-            in: folderOfFiles)
+            dataBytes: copy.dataBytes, freeBytes: try DiskSpace(of: parentDirectory).availableBytes,
+            oldBytes: UnloggedWritesMarker(paths: paths).areSuspected ? 0 : DirectorySize.bytes(of: paths.files),
+            in: parentDirectory)
     }
 
-    /// Puts a whole copy in the place of the data. The server must be stopped. Done again at the next start if it is interrupted.
+    /// Replaces the data directory with the completed copy. The server must be stopped. If interrupted, this is
+    /// repeated at the next start.
     package func finishReplacing() throws {
         guard CopyReceiver.mark(in: paths.copy) != nil else { return }
-        let unlogged = UnloggedWrites(paths: paths)
+        let unlogged = UnloggedWritesMarker(paths: paths)
         if FileManager.default.fileExists(atPath: paths.files) {
             try DurableFile.remove(paths.replaced)
             if unlogged.areSuspected {
@@ -110,8 +111,9 @@ extension ManagedServer {
         logger.notice("removed the database that the copy has replaced", metadata: ["path": "\(paths.replaced)"])
     }
 
-    /// A copied server knows what it has applied, and its own binary log is empty. As a full member it continues that history.
-    func takeOverPositionOfCopy() async throws {
+    /// Initializes the empty binlog of a fresh copy with the copy's GTID position, so that it continues the cluster's
+    /// history.
+    func adoptPositionOfCopy() async throws {
         guard let mark = CopyReceiver.mark(in: paths.data) else { return }
         try await withSession(on: threads) { session in
             let position: GTIDPosition
@@ -124,7 +126,7 @@ extension ManagedServer {
                 found.advance(to: least)
                 position = found
             }
-            // A leader does not miss it, but its copies do.
+            // A primary runs without `mysql.gtid_slave_pos`, so its copy may lack that table.
             try DatabaseControl.makePositionTable(session)
             try session.query("RESET MASTER")
             try session.query("SET GLOBAL gtid_binlog_state = '\(position)'")

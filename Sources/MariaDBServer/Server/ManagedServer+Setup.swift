@@ -10,7 +10,7 @@ import Probes
 
 /// Prepares the files, the port and the socket with which a managed server starts.
 extension ManagedServer {
-    /// - Returns: whether the database was installed just now.
+    /// Prepares the option files and the data directory for a start. Returns whether a new database was installed.
     func prepare() throws -> Bool {
         for directory in [paths.run, paths.temporary] {
             try DurableFile.makeDirectory(directory)
@@ -32,7 +32,8 @@ extension ManagedServer {
         try DurableFile.write(text, to: paths.initFile)
     }
 
-    /// Installed beside its place and then moved there, so that a half-made directory is never taken for a whole one.
+    /// Installs under a temporary name and then renames, so that a partial data directory is never taken for a complete
+    /// one.
     private func install() throws {
         let unfinished = paths.files + ".installing"
         try DurableFile.remove(unfinished)
@@ -40,7 +41,7 @@ extension ManagedServer {
         try DataDirectoryInstaller(
             directory: unfinished, temporary: paths.temporary, log: paths.errorLog, options: options
         ).run()
-        // Not every release does this itself.
+        // Not every release of `mariadb-install-db` records its version in the data directory.
         if UpgradeMark.read(in: unfinished) == nil, let version = ServerVersion(programOutput: try version()) {
             try UpgradeMark.write(version, in: unfinished)
         }
@@ -71,10 +72,11 @@ extension ManagedServer {
         }
     }
 
-    /// Makes the agent's own socket path a link to `database.socket`. A link in the other direction would lead clients into the data
-    /// directory, which they may not enter.
+    /// Makes the agent's own socket path a link to `database.socket`. A link in the other direction would lead clients
+    /// into the data directory, which they may not enter.
     ///
-    /// - Returns: the options to start with. An unusable `database.socket` is left out, so that it never keeps the server down.
+    /// - Returns: the options to start with. An unusable `database.socket` is left out, so that it never keeps the
+    ///   server down.
     func linkingSocket() throws -> ServerOptions {
         var options = options
         try DurableFile.remove(paths.socket)
@@ -113,10 +115,10 @@ extension ManagedServer {
     }
 }
 
-/// Another release of MariaDB on the files that an earlier one has written, as after `apt upgrade`.
+/// Starts a different MariaDB release on existing files, as after `apt upgrade`.
 extension ManagedServer {
-    /// An older series cannot read what a newer one has written, and may damage it. A copy from a member of the older series can
-    /// take its place.
+    /// Refuses a downgrade: an older series cannot read a newer one's files, and may damage them. A copy from a member
+    /// of the older series can replace them.
     func requireReadableFiles() throws {
         guard let written = UpgradeMark.read(in: paths.data),
             let installed = ServerVersion(programOutput: try version())
@@ -132,13 +134,13 @@ extension ManagedServer {
         )
     }
 
-    /// Each series adds to the system tables. `mariadb-upgrade` brings them up to date, and writes nothing to the binary log.
+    /// Updates the system tables for a new release series with `mariadb-upgrade`, which writes nothing to the binlog.
     ///
-    /// - Parameter adopted: the server has run for a while. Then only an upgrade that was interrupted is done again.
+    /// - Parameter adopted: The server was already running, so only an interrupted upgrade is repeated.
     func upgradeTables(adopted: Bool) async {
         do {
             let done = UpgradeMark.read(in: paths.data)
-            guard done != nil || !adopted, let running = try await runningReplica(), running.series != done?.series
+            guard done != nil || !adopted, let running = try await replicaVersion(), running.series != done?.series
             else {
                 return
             }
@@ -158,13 +160,14 @@ extension ManagedServer {
             }
             logger.notice("the system tables are those of MariaDB \(running.series)")
         } catch {
-            // The server works with older tables, for the most part.
+            // A failed upgrade is not fatal: the server mostly works with older system tables.
             logger.error("mariadb-upgrade has failed, and runs again at the next start of the database: \(error)")
         }
     }
 
-    /// Its version; nil for a primary. There, statements could wait behind a commit that waits for its quorum.
-    private func runningReplica() async throws -> ServerVersion? {
+    /// The version of the running server; nil for a primary, where an upgrade could block behind a commit that waits
+    /// for its quorum.
+    private func replicaVersion() async throws -> ServerVersion? {
         try await withSession(on: threads) { session in
             let row = try session.query("SELECT @@version, \(SQLSession.isReadOnly), @@rpl_semi_sync_master_enabled")
                 .rows.first

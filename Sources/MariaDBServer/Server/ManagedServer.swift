@@ -8,12 +8,12 @@ import NIOPosix
 import Platform
 import Probes
 
-/// The mariadbd that the agent runs itself (`database.managed = true`): installed on first start, started as SLAVE, adopted again
-/// by pid file, killed when it must be fenced.
+/// The mariadbd that the agent runs itself (`database.managed = true`): installed on first start, started as SLAVE,
+/// adopted again by pid file, killed when it must be fenced.
 package struct ManagedServer: DatabaseServer {
     let options: ServerOptions
     let account: AgentAccount
-    /// `database.user`
+    /// The application's user name, from `database.user`.
     let application: String
     let logger: Logger
     let threads: NIOThreadPool
@@ -53,8 +53,8 @@ package struct ManagedServer: DatabaseServer {
             connectTimeout: .seconds(5))
     }
 
-    package var acceptance: [DatabaseRules.Setting] {
-        DatabaseRules.acceptance.map { .init(name: $0.name, value: options.value(of: $0.name) ?? $0.value) }
+    package var strictness: [DatabaseRules.RequiredVariable] {
+        DatabaseRules.strictness.map { .init(name: $0.name, value: options.value(of: $0.name) ?? $0.value) }
     }
 
     package var runsEvents: Bool { ["ON", "1"].contains(options.value(of: "event_scheduler")?.uppercased() ?? "ON") }
@@ -69,7 +69,7 @@ package struct ManagedServer: DatabaseServer {
                 return StartedServer(process: running, adopted: true)
             }
             logger.warning(
-                "the server that runs does not answer; it is killed and started again",
+                "the running server does not respond; killing and restarting it",
                 metadata: ["pid": "\(running.pid)"])
             await running.fence()
         }
@@ -81,9 +81,10 @@ package struct ManagedServer: DatabaseServer {
             let isCopy: Bool
             do {
                 isCopy = try await threads.runIfActive { CopyReceiver.isUnused(paths.data) }
-                try await takeOverPositionOfCopy()
+                try await adoptPositionOfCopy()
             } catch {
-                // Both throw when the agent is stopping, and nobody else knows of the process yet.
+                // These steps throw when the agent is stopping. Stop the new process here, because no caller knows of
+                // it yet.
                 await process.stop()
                 throw error
             }
@@ -101,13 +102,13 @@ package struct ManagedServer: DatabaseServer {
         }
         let failure = Self.explain(messages, paths: paths, port: options.port)
         guard case .refusesReplicaRole = failure, arguments.isEmpty else { throw failure }
-        // After a power cut, every member may be in this state. The server stays read-only, and what it commits now is
-        // compared with the log like everything else.
+        // After a power cut, every member's server may refuse to start as a replica. With the MASTER role it stays
+        // read-only, and what its crash recovery commits is compared with the log as usual.
         logger.notice("the end of the binary log cannot be undone, so the server recovers with all of it")
         return try await start(hasRolledBack: hasRolledBack, arguments: ["--init-rpl-role=MASTER"])
     }
 
-    /// A server that an earlier release started has no account of the agent's yet.
+    /// Creates the agent's account on a running server that an earlier release started without one.
     private func makeAccountIfMissing() async throws {
         var byName = administration
         (byName.user, byName.password) = (NSUserName(), nil)
@@ -121,7 +122,7 @@ package struct ManagedServer: DatabaseServer {
                     defer { session.close() }
                     for statement in account.statements { try session.query(statement) }
                 } catch {
-                    // The server is started again then, which makes the account.
+                    // If the account cannot be created here, the server is restarted, and its init file creates it.
                 }
             }
         }
@@ -129,10 +130,10 @@ package struct ManagedServer: DatabaseServer {
 
     // MARK: Waiting
 
-    /// Waits until the server answers. Recovery after a crash can take hours, and would begin again if the server were killed. Nobody
-    /// listens meanwhile.
+    /// Waits until the server accepts a login. There is no limit while it does not listen: crash recovery can take
+    /// hours, and would start over after a kill.
     ///
-    /// - Parameter silentMax: how long it may listen without an answer.
+    /// - Parameter silentMax: How long the server may listen without accepting a login.
     private func isUp(_ process: ServerProcess, silentMax: Duration) async -> Bool {
         let start = clock.now
         var silentSince: ClusterCore.Instant?
@@ -168,20 +169,20 @@ package struct ManagedServer: DatabaseServer {
 
     private static let preparedMessage = "prepared transactions! It means"
 
-    /// A copy may hold transactions that the donor was about to commit, and not the binary log that tells their fate. Its position does
-    /// not count them, so they come again from the log. The server ends when it has done this.
+    /// Runs mariadbd once to roll back the prepared transactions in a copy, which lacks the donor's binlog that decides
+    /// their outcome. The copy's position excludes them, so they are applied again from the log.
     private func rollBackPrepared() async throws {
         let arguments = [try ServerProgram.require("mariadbd"), paths.marker, "--tc-heuristic-recover=ROLLBACK"]
         await (try ServerProcess.spawn(arguments, log: paths.errorLog)).waitUntilEnded()
     }
 
-    /// What keeps a server with good files from starting.
-    private static let circumstances = [
+    /// Error messages that blame the host or the options for a failed start, rather than the data files.
+    private static let environmentMessages = [
         "annot allocate memory", "innodb_buffer_pool_size", "innodb_page_size", "Unable to lock",
         "Operating system error number 13 ", "Permission denied", "unknown variable", "unknown option",
     ]
 
-    /// What a server says of files that are damaged or missing.
+    /// Error messages that indicate damaged or missing data files.
     private static let damageMessages = [
         preparedMessage, "corrupt", "Plugin 'InnoDB' init function returned error", "Table 'mysql.",
         "InnoDB: Plugin initialization aborted",
@@ -190,7 +191,7 @@ package struct ManagedServer: DatabaseServer {
         "Aria recovery failed", "Plugin 'Aria' registration as a STORAGE ENGINE failed",
     ]
 
-    /// Turns what the server wrote at its end into one message with a remedy.
+    /// Turns the error log of a failed start into one error with a remedy.
     static func explain(_ log: String, paths: ServerPaths, port: Int) -> ControlError {
         let errors = log.split(separator: "\n").filter { $0.contains("[ERROR]") }.map(String.init)
         let last = errors.first ?? log.split(separator: "\n").last.map(String.init) ?? "no message"
@@ -203,10 +204,11 @@ package struct ManagedServer: DatabaseServer {
             return .portInUse("port \(port) is in use by another program; set database.port to a free port (\(last))")
         }
         if log.contains("No space left on device") || log.contains("Disk is full") {
-            return .cannotStart("the disk is full; free room under \(paths.dataDirectory) (\(last))")
+            return .cannotStart("the disk is full; free space under \(paths.dataDirectory) (\(last))")
         }
-        // InnoDB says the same of every start that fails, and a copy would fail like the files that it replaces.
-        if let reason = errors.first(where: { error in circumstances.contains(where: error.contains) }) {
+        // Rule out the host and the options first: InnoDB logs the same abort for every failed start, and a rebuild
+        // would not help.
+        if let reason = errors.first(where: { error in environmentMessages.contains(where: error.contains) }) {
             return .cannotStart(
                 "mariadbd ended while starting: \(reason). Its files are not the cause: check database.server_options, the memory "
                     + "and the owner of the files; see \(paths.errorLog)")
@@ -216,5 +218,4 @@ package struct ManagedServer: DatabaseServer {
         }
         return .cannotStart("mariadbd ended while starting: \(last); see \(paths.errorLog)")
     }
-
 }

@@ -5,13 +5,13 @@ import Logging
 import Platform
 import Synchronization
 
-/// A running mariadbd, whether this agent started it or an earlier one did. It lives in its own process group, so that it survives
-/// the agent; its end is noticed at once through a pidfd (Linux 5.3).
+/// A running mariadbd, whether this agent started it or an earlier one did. It lives in its own process group, so that
+/// it survives the agent; its end is noticed at once through a pidfd (Linux 5.3).
 package final class ServerProcess: RunningServer {
     let pid: pid_t
-    private let state = Mutex(State())
+    private let state = Mutex(ExitState())
 
-    private struct State {
+    private struct ExitState {
         var ended = false
         var waiters: [CheckedContinuation<Void, Never>] = []
     }
@@ -24,7 +24,7 @@ package final class ServerProcess: RunningServer {
         watcher.start()
     }
 
-    /// Starts `arguments[0]` with nothing of ours open but `log` as its output.
+    /// Starts `arguments[0]` with its output in `log`. It inherits none of the agent's other file descriptors.
     static func spawn(_ arguments: [String], log: String) throws(ControlError) -> ServerProcess {
         ServerProcess(pid: try ChildProcess.spawn(arguments, log: log), isChild: true)
     }
@@ -44,7 +44,7 @@ package final class ServerProcess: RunningServer {
     /// Until the kernel has freed its memory it holds its port, and can be neither adopted nor replaced.
     package static func waitIfExiting(pidFile: String, clock: any NodeClock, logger: Logger) async {
         guard let pid = exitingPID(pidFile) else { return }
-        logger.info("waiting for the end of a killed database", metadata: ["pid": "\(pid)"])
+        logger.info("waiting for a killed database server to exit", metadata: ["pid": "\(pid)"])
         _ = try? await clock.wait(upTo: exitTimeout) { exitingPID(pidFile) != pid }
     }
 

@@ -5,85 +5,89 @@ import Platform
 import Probes
 import Replication
 
-/// What the agent must still know of its database after a restart.
+/// The facts about the local database that the agent persists across its own restarts.
 @NodeLoop
 package final class DatabaseRecords {
     private let history: EventHistory
     private let logger: Logger
     private var applied = AppliedPosition()
-    /// Without it, what somebody told the replica channel to skip would be forgotten.
-    private(set) var channelMark: ChannelMark?
-    /// Those that somebody switched off. Nil when no leader has ever said it: then no event is switched on without somebody knowing.
+    /// The persisted ``ReplicaCheckpoint``, so that skipped transactions are still detected after an agent restart.
+    private(set) var replicaCheckpoint: ReplicaCheckpoint?
+    /// The scheduled events that an administrator has disabled. Nil if no leader has reported them yet; a promotion
+    /// then enables no event.
     private(set) var disabledEvents: [String]?
-    /// Tables that ``LogReplay`` is filling, or was when something ended it.
+    /// The tables that ``LogReplay`` is filling, or was filling when it was interrupted.
     var halfFilledTables: [TableName] = [] {
         didSet { save(halfFilledTables.isEmpty ? nil : halfFilledTables, as: Self.halfFilledKey) }
     }
 
-    enum Flag: String, Codable, Sendable {
+    enum ContentFlag: String, Codable, Sendable {
         /// The database was installed empty, and has not followed the log yet.
         case isBlank
-        /// The log was cut because the cluster went on without this node, and the database may still hold those writes.
+        /// The log was truncated after a forced recovery without this node, and the database may still hold the
+        /// discarded writes.
         case hasAbandonedWrites
-        /// The database is older than ``DatabaseRecords/trustedAt``, so the log does not lead it to the cluster's content.
+        /// The database is older than ``DatabaseRecords/trustedAt``, so applying the log would not give it the
+        /// cluster's content.
         case predatesTrust
     }
 
-    /// Cleared when the database is found to match the log, or is replaced.
-    var flags: Set<Flag> = [] { didSet { if flags != oldValue { save(flags, as: Self.flagsKey) } } }
+    /// The flags are cleared when the database is found to match the log, or is replaced.
+    var flags: Set<ContentFlag> = [] { didSet { if flags != oldValue { save(flags, as: Self.flagsKey) } } }
 
-    /// Nil unless the database has been a leader's since it was last compared with the log.
+    /// The latest DDL checkpoint; nil unless the database has been a primary since it was last compared with the log.
     var ddlCheckpoint: DDLCheckpoint? {
-        didSet { if ddlCheckpoint != nil || oldValue != nil { save(ddlCheckpoint, as: Self.checkpointKey) } }
+        didSet { if ddlCheckpoint != nil || oldValue != nil { save(ddlCheckpoint, as: Self.ddlCheckpointKey) } }
     }
 
-    /// ``DamageList/replacedFor``
+    /// The damaged objects that have already caused a rebuild. Persists ``DamageList/replacedFor``.
     var replacedForDamage: [String: Date] = [:] { didSet { save(replacedForDamage, as: Self.damageKey) } }
 
-    /// The entry at which the cluster last continued with a database that was in doubt, and may have differed from the log.
+    /// The LSN at which the cluster last accepted a database of doubtful integrity, which may have differed from the
+    /// log.
     var trustedAt: LSN? { didSet { if trustedAt != oldValue { save(trustedAt, as: Self.trustKey) } } }
 
     private static let trustKey = "trusted_at"
-    private static let checkpointKey = "ddl_checkpoint"
+    private static let ddlCheckpointKey = "ddl_checkpoint"
     private static let flagsKey = "database_flags"
     private static let damageKey = "replaced_for_damage"
-    private nonisolated static let markKey = "channel_mark"
+    private nonisolated static let replicaCheckpointKey = "channel_mark"
     private nonisolated static let eventsKey = "disabled_events"
     private static let halfFilledKey = "half_filled_tables"
 
     init(_ environment: NodeEnvironment) {
         history = environment.history
         logger = environment.logger
-        applied = read("cannot read how far the database had come") { try $0.loadApplied() } ?? AppliedPosition()
-        channelMark = load(
-            Self.markKey,
+        applied = read("cannot read the database's applied position") { try $0.loadApplied() } ?? AppliedPosition()
+        replicaCheckpoint = load(
+            Self.replicaCheckpointKey,
             "this follower may have missed writes while its agent was down: run `wolfscale verify` to compare its rows")
-        channelMark?.madeAt = environment.clock.now
+        replicaCheckpoint?.madeAt = environment.clock.now
         disabledEvents = load(Self.eventsKey, "cannot read which events are switched off")
         halfFilledTables = load(Self.halfFilledKey, "cannot read which tables were being filled") ?? []
-        ddlCheckpoint = load(Self.checkpointKey, "cannot read the last DDL checkpoint")
+        ddlCheckpoint = load(Self.ddlCheckpointKey, "cannot read the last DDL checkpoint")
         trustedAt = load(Self.trustKey, "cannot read when a database was last trusted")
         flags = load(Self.flagsKey, "cannot read the flags of the database") ?? []
         replacedForDamage = load(Self.damageKey, "cannot read which damage was repaired") ?? [:]
     }
 
-    /// What the database held some time ago, and can't have lost since by a crash.
-    var proven: GTIDPosition { applied.position }
+    /// A GTID position that the database reached so long ago that no crash can have lost it.
+    var crashSafePosition: GTIDPosition { applied.position }
 
-    /// Losing the last of it does no harm.
-    func note(applied lsn: LSN, proven: GTIDPosition, mark: ChannelMark?) {
-        let now = AppliedPosition(lsn: lsn, position: proven.isEmpty ? applied.position : proven)
-        guard now != applied || mark != channelMark else { return }
-        (applied, channelMark) = (now, mark)
+    /// Saves the applied position in the background. Losing the latest update in a crash is harmless.
+    func saveProgress(applied lsn: LSN, crashSafePosition: GTIDPosition, mark: ReplicaCheckpoint?) {
+        let now = AppliedPosition(lsn: lsn, position: crashSafePosition.isEmpty ? applied.position : crashSafePosition)
+        guard now != applied || mark != replicaCheckpoint else { return }
+        (applied, replicaCheckpoint) = (now, mark)
         history.later { store in
             try store.save(now)
-            try store.save(mark, as: Self.markKey, durably: false)
+            try store.save(mark, as: Self.replicaCheckpointKey, durably: false)
         }
     }
 
-    /// It is empty, or holds a copy: what was proven of the one before means nothing.
+    /// Resets the records after the database was installed empty or replaced by a copy.
     ///
-    /// - Parameter position: what a copy holds at least.
+    /// - Parameter position: The GTID position that the copy has reached at least.
     func replaced(holding position: GTIDPosition) async {
         applied = AppliedPosition(position: position)
         history.later { [applied] in try $0.save(applied) }
@@ -91,7 +95,7 @@ package final class DatabaseRecords {
         await drain()
     }
 
-    /// Takes in the leader's ``trustedAt``.
+    /// Adopts the leader's ``trustedAt``, and flags this database if it has not applied the log beyond that point.
     func learn(trustedAt lsn: LSN) {
         guard lsn > trustedAt ?? .zero else { return }
         if applied.lsn <= lsn { flags.insert(.predatesTrust) }
@@ -101,14 +105,15 @@ package final class DatabaseRecords {
     /// Returns when all changes are on disk.
     func drain() async { await history.drain() }
 
-    /// The leader's word; this node may lead next.
+    /// Persists the disabled scheduled events that the leader reports, because this node may lead next.
     func remember(disabledEvents events: [String]) {
         guard events != disabledEvents else { return }
         disabledEvents = events
         save(events, as: Self.eventsKey)
     }
 
-    /// For a new cluster whose data is older than it: its first leader enables all other events.
+    /// Seeds the disabled scheduled events of a new cluster made from existing data. Its first leader enables all
+    /// others.
     package nonisolated static func begin(in store: StateStore, disabledEvents: [String]) throws {
         try store.save(disabledEvents, as: eventsKey)
     }
@@ -129,27 +134,28 @@ package final class DatabaseRecords {
     }
 }
 
-/// The replica channel at a moment when nobody but the agent had started it: the database had everything through `applied`.
-struct ChannelMark: Equatable, Sendable {
-    /// ``DatabaseObservation/channelStarts``
+/// A checkpoint up to which the replica channel is known to have skipped nothing: only the agent had started it, and
+/// the database had every transaction through `applied`.
+struct ReplicaCheckpoint: Equatable, Sendable {
+    /// The server's count of START SLAVE statements at the checkpoint.
     var starts: UInt64
     var applied: GTIDPosition
-    /// The binary log holds all later transactions from here on.
-    var place: BinlogPlace
+    /// The binlog coordinates from which all transactions after `applied` are logged.
+    var place: BinlogCoordinates
     var madeAt = ClusterCore.Instant.zero
-    /// Transactions behind it may have been skipped, whatever the database says: it was made in an earlier run of the agent, or before the
-    /// channel began in the wrong place.
+    /// Whether later transactions may have been skipped, whatever the server reports. True for a checkpoint from an
+    /// earlier run of the agent, or if the channel started at the wrong position.
     var isSuspect = false
 
-    /// - Parameter seen: the database as it was after somebody asked for `place`. A transaction before `place` may have been in the binary
-    ///   log only, because the server logs first and commits then.
-    init(place: BinlogPlace, _ seen: DatabaseObservation, at now: ClusterCore.Instant) {
+    /// - Parameter seen: An observation made after `place` was read. The server logs a transaction before it commits
+    ///   it, so one before `place` may have been in the binlog only.
+    init(place: BinlogCoordinates, _ seen: DatabaseObservation, at now: ClusterCore.Instant) {
         madeAt = now
         (starts, applied, self.place) = (seen.channelStarts, seen.position, place)
     }
 }
 
-extension ChannelMark: Codable {
+extension ReplicaCheckpoint: Codable {
     private enum CodingKeys: CodingKey { case applied, place }
 
     init(from decoder: any Decoder) throws {
@@ -159,7 +165,7 @@ extension ChannelMark: Codable {
             throw DecodingError.dataCorruptedError(forKey: .applied, in: container, debugDescription: text)
         }
         (starts, applied, isSuspect) = (0, position, true)
-        place = try container.decode(BinlogPlace.self, forKey: .place)
+        place = try container.decode(BinlogCoordinates.self, forKey: .place)
     }
 
     func encode(to encoder: any Encoder) throws {

@@ -13,7 +13,7 @@ import Replication
 final class SchemaDurability: DatabaseComponent {
     let database: LocalDatabase
     private lazy var syncJob = jobs.makeJob("schema sync")
-    private var fileWatch: SchemaFileWatch?
+    private var fileWatch: SchemaFileSyncWatcher?
     /// The files of all DDL statements through this position are on disk.
     private var synced = GTIDPosition()
     /// Whether a DDL statement was captured since the last ``DDLCheckpoint``.
@@ -30,7 +30,7 @@ final class SchemaDurability: DatabaseComponent {
         }
     }
 
-    func serverStarted() { (fileWatch, synced) = (server.schemaFiles.map(SchemaFileWatch.init), GTIDPosition()) }
+    func serverStarted() { (fileWatch, synced) = (server.schemaFiles.map(SchemaFileSyncWatcher.init), GTIDPosition()) }
 
     func serverStopping() {
         syncJob.cancel()
@@ -53,13 +53,13 @@ final class SchemaDurability: DatabaseComponent {
         }
     }
 
-    /// Has a thread of its own, because a hung disk would hold one of the pool's for good.
+    /// Syncs the schema files on a dedicated thread, because a hung disk would block a pool thread forever.
     private func syncSchemaFiles() async throws {
         guard let files = server.schemaFiles else { return }
         try await BlockingThread.run("schema-sync") { try files.sync() }
     }
 
-    /// Takes a checkpoint after each DDL statement, and now and then for statements that failed and left traces.
+    /// Takes a checkpoint after each DDL statement, and every 10 s to cover statements that failed but changed files.
     func updateDDLCheckpoint(_ runner: SQLRunner) async throws {
         let isRecent = records.ddlCheckpoint.map { (0..<10_000_000_000).contains(SchemaFiles.now - $0.time) } ?? false
         guard server.schemaFiles != nil, hasNewDDL || !isRecent else { return }
@@ -67,41 +67,39 @@ final class SchemaDurability: DatabaseComponent {
         var checkpoint: DDLCheckpoint?
         defer { if checkpoint == nil { hasNewDDL = true } }
         do throws(SQLError) {
-            checkpoint = try await runner.run { session throws(SQLError) in try DDLCheckpoint.take(session) }
+            checkpoint = try await runner.run(DDLCheckpoint.take)
         } catch {
-            // Somebody may have locked the table of events.
+            // Server errors are tolerated, because a client may have locked `mysql.event`.
             guard error.kind == .server else { throw error }
         }
         if let checkpoint, role.state != .replica, role.state != .recovering { records.ddlCheckpoint = checkpoint }
     }
 
-    /// What a killed leader has changed after its last checkpoint; nil if nothing that may be missing in its binary log.
+    /// Describes a schema change that a killed primary made after its last checkpoint and may not have logged; nil if
+    /// there is none.
     func traceOfUnloggedDDL() async throws -> String? {
         guard let checkpoint = records.ddlCheckpoint, let files = server.schemaFiles, !cluster.isOnlyDatabase
         else { return nil }
         if let file = try await threads.runIfActive({ try files.traceOfUnsafeDDL(after: checkpoint.time) }) {
             return file
         }
-        let catalog = try await requireControl().runner.run { session throws(SQLError) in
-            try DDLCheckpoint.readCatalog(session)
-        }
+        let catalog = try await requireControl().runner.run(DDLCheckpoint.readCatalog)
         return catalog == checkpoint.catalog ? nil : "of a database or an event"
     }
-
 }
 
-/// A moment at which a leader's server ran no DDL statement, so its binary log named every one that it had carried out.
+/// A moment at which a primary ran no DDL statement, so that its binlog contained every one that it had executed.
 ///
-/// MariaDB carries out some statements before it logs them, and does not undo them after a crash: TRUNCATE TABLE, and changes
-/// of partitions, databases and events. A killed leader that shows traces of one after its last checkpoint may differ from the
-/// log. (I13)
+/// MariaDB executes some statements before it logs them, and does not undo them after a crash: TRUNCATE TABLE, and
+/// changes of partitions, databases and events. A killed primary that shows traces of one after its last checkpoint may
+/// differ from the log. (I13)
 struct DDLCheckpoint: Codable, Sendable {
-    /// Nanoseconds since 1970.
+    /// The time of the checkpoint, in nanoseconds since 1970.
     var time: Int64
     /// A checksum of the databases and events. Dropping them leaves no file that could show it.
     var catalog: String
 
-    /// Nil while a DDL statement may be running. Blocks.
+    /// Takes a checkpoint; returns nil while a DDL statement may be running. Blocks.
     static func take(_ session: SQLSession) throws(SQLError) -> DDLCheckpoint? {
         let time = SchemaFiles.now
         let running = """
@@ -113,7 +111,8 @@ struct DDLCheckpoint: Codable, Sendable {
         return try session.query(running).scalar == nil ? DDLCheckpoint(time: time, catalog: catalog) : nil
     }
 
-    /// Leaves out what a server changes by itself when it runs an event or takes another role.
+    /// Computes the checksum of schemas and events, without the columns that the server updates when it runs an event
+    /// or changes its role.
     static func readCatalog(_ session: SQLSession) throws(SQLError) -> String {
         try session.query(
             """

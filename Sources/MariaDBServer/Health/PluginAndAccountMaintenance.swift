@@ -5,13 +5,13 @@ import Probes
 /// Maintains what a server needs besides the settings of its role: the agent's account, and the leader's plugins.
 /// A failure here does not mean that the server is down.
 @NodeLoop
-final class ServerUpkeep {
+final class PluginAndAccountMaintenance {
     private let database: LocalDatabase
     /// The libraries of the plugins that the server has loaded.
     private(set) var plugins: [String] = []
-    /// Of a primary: the events that somebody switched off. Replicas cannot tell them from the others.
+    /// The scheduled events that are disabled on the primary. Nil on a replica, where all events look disabled.
     var disabledEvents: [String]?
-    /// The leader's; followers load what they lack, since plugins are not replicated.
+    /// The leader's plugin libraries. A follower loads those that it lacks, since plugins are not replicated.
     var leadersPlugins: [String] = []
     /// The plugins that failed to load. They are not tried again.
     private var refusedPlugins: Set<String> = []
@@ -22,7 +22,7 @@ final class ServerUpkeep {
 
     var wantedPlugins: [String] { leadersPlugins.filter { !refusedPlugins.contains($0) } }
 
-    func record(_ outcome: Outcome, _ role: DatabaseRules.ServerRole?) {
+    func record(_ outcome: MaintenanceResult, _ role: DatabaseRules.ServerRole?) {
         hasCompleted = outcome.isComplete
         plugins = outcome.plugins
         disabledEvents = role == .primary ? outcome.disabledEvents : nil
@@ -31,7 +31,7 @@ final class ServerUpkeep {
     }
 
     /// The result of one maintenance pass, which the initializer runs on the given session.
-    struct Outcome {
+    struct MaintenanceResult {
         var plugins: [String] = []
         var refused: [String] = []
         var disabledEvents: [String]?
@@ -40,19 +40,19 @@ final class ServerUpkeep {
 
         init(_ account: AgentAccount?, loading wanted: [String], _ session: SQLSession) {
             do throws(SQLError) {
-                // Somebody may have locked one of these tables. That is no reason to take the server for dead.
+                // A client may have locked a system table. Fail quickly, so that the server is not mistaken for hung.
                 try session.query("SET SESSION lock_wait_timeout = 1")
                 try account?.restore(session)
                 plugins = try DatabaseProbe.plugins(session)
                 disabledEvents = try DatabaseControl.disabledEvents(session)
                 isComplete = true
             } catch {
-                warnings.append("cannot look after the agent's account and the plugins: \(error)")
+                warnings.append("cannot maintain the agent's account and the plugins: \(error)")
                 return
             }
             for library in wanted where !plugins.contains(library) {
                 do throws(SQLError) { try DatabaseProbe.install(library, session) } catch {
-                    // Somebody has locked the table of plugins for a moment.
+                    // A lock on `mysql.plugin` is temporary, so the next poll tries again.
                     if error.errno == ServerErrno.lockWaitTimeout { continue }
                     refused.append(library)
                     warnings.append(

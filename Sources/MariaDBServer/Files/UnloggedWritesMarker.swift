@@ -4,7 +4,7 @@ import Platform
 
 /// Records on disk that a leader's server may have committed without its binary log. No export can contain such writes,
 /// so the database's files are kept when a copy replaces them. All methods block.
-struct UnloggedWrites: Sendable {
+struct UnloggedWritesMarker: Sendable {
     let paths: ServerPaths
 
     private var marker: String { paths.dataDirectory + "/unlogged-writes" }
@@ -19,13 +19,13 @@ struct UnloggedWrites: Sendable {
 
     func clear() throws { try DurableFile.remove(marker) }
 
-    /// Moves the database's files to a name that nothing removes.
+    /// Renames the data directory so that it is never deleted automatically.
     func keepDatabase() throws {
         let stamp = Date().formatted(.iso8601).replacingOccurrences(of: ":", with: "")
         try DurableFile.move(paths.files, to: keptPrefix + stamp)
     }
 
-    /// The databases that were kept, until an administrator removes them.
+    /// The old data directories that were kept for their unlogged writes, until an administrator removes them.
     var keptDatabases: [String] {
         let folder = URL(fileURLWithPath: keptPrefix).deletingLastPathComponent().path
         let names = (try? FileManager.default.contentsOfDirectory(atPath: folder)) ?? []

@@ -4,11 +4,12 @@ import Logging
 import Platform
 import Replication
 
-/// Lets a database apply a long backlog while that is still arriving.
+/// Lets a replica start to apply a long backlog while the log is still arriving.
 ///
-/// Only the whole log can show that a database has transactions of its own. But its beginning can show that it has none.
+/// Only the complete log can advanceCrashSafePosition that a database has orphans, but a prefix can
+/// advanceCrashSafePosition that it has none.
 @NodeLoop
-final class EarlyStart: DatabaseComponent {
+final class EarlyReplicaStart: DatabaseComponent {
     private let driver: DatabaseDriver
     var database: LocalDatabase { driver.database }
     private lazy var job = jobs.makeJob("comparing the database with a partial log")
@@ -20,14 +21,14 @@ final class EarlyStart: DatabaseComponent {
         committed = driver.cluster.committed
     }
 
-    /// The database follows, and is too old for clients.
+    /// Whether the replica is applying a backlog, and is too stale to serve reads.
     var isCatchingUp: Bool { hasStarted && role.state == .replica && !cluster.isSettled }
 
-    /// Called now and then.
+    /// Compares the database with the log received so far. Called on every reconciliation.
     func run() {
         defer { committed = cluster.committed }
         guard !cluster.isSettled else { return hasStarted = false }
-        // A log that grows is the leader's.
+        // An advancing commit index shows that the local log matches the leader's.
         guard role.state == .recovering, cluster.committed > committed else { return }
         job.startIfDue { [self, monitor = driver.monitor] in
             guard case .contained = try await driver.inspector.compareWithLog(), driver.monitor === monitor else {

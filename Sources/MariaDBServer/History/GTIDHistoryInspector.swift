@@ -6,20 +6,22 @@ import Probes
 import ReplicatedLog
 import Replication
 
-/// Decides whether the log contains the database's whole history, which it must before the database may follow. (I6)
+/// Checks that the log contains the database's whole GTID history, as it must before the database may follow. (I6)
 ///
-/// A database that fails the inspection is in doubt. It needs a copy, or must be trusted if there is none to be had.
+/// A database that fails the inspection is in doubt. It is rebuilt from a copy, or trusted if no member has a better
+/// one.
 @NodeLoop
-final class HistoryInspector: DatabaseComponent {
+final class GTIDHistoryInspector: DatabaseComponent {
     let database: LocalDatabase
     private(set) lazy var skips = SkippedTransactionDetector(database)
     private(set) lazy var recovery = LostChangeRecovery(database)
     let schemas: SchemaDurability
-    /// Everything in the server's binary log up to here is in the log. The server had at least `position` then.
-    var comparedThrough: (place: BinlogPlace, position: GTIDPosition)?
-    /// What the server held when it was last compared with the log.
+    /// The binlog coordinates up to which every transaction is known to be in the log, and a GTID position that the
+    /// server had reached by then.
+    var comparedThrough: (place: BinlogCoordinates, position: GTIDPosition)?
+    /// The server's GTID state when it was last compared with the log.
     private(set) var comparedState = GTIDState()
-    /// What the last inspection found, if that was neither a history that the log contains nor a failure.
+    /// The kind of doubt raised by the last inspection that found orphans or required a copy.
     var inspectedDoubt = Doubt.unusable
     /// Whether the next inspection accepts the database as complete.
     var isTrusted = false
@@ -30,11 +32,11 @@ final class HistoryInspector: DatabaseComponent {
         schemas = SchemaDurability(database)
     }
 
-    var unlogged: UnloggedWrites { UnloggedWrites(paths: database.paths) }
+    var unlogged: UnloggedWritesMarker { UnloggedWritesMarker(paths: database.paths) }
 
     func inspect() async throws -> HistoryComparison {
         if isTrusted { try await acceptAsComplete() }
-        // Asked before: what comes behind it may be missing in the comparison.
+        // Read the binlog's end before the comparison, which may miss anything that is logged later.
         let end = await server.binlog?.end()
         let found = try await compareWithLog()
         if case .orphans(let gtids) = found {
@@ -59,11 +61,13 @@ final class HistoryInspector: DatabaseComponent {
         return found
     }
 
-    /// The server may have logged ANALYZE TABLE or the like, which changes no rows. Without it, its history is that of the log again.
-    /// - Returns: nil if one of `orphans` may have changed a row.
+    /// Removes orphans from the binlog if they are all local maintenance, such as ANALYZE TABLE, and inspects again.
+    ///
+    /// - Returns: Nil if one of `orphans` may have changed a row.
     private func inspectOwnTransactions(_ orphans: [GTID]) async throws -> HistoryComparison? {
         guard let (place, compared) = comparedThrough, orphans.allSatisfy({ $0.server == serverID }) else { return nil }
-        // First, because any statement that is logged between `held` and the reset makes the inspection start again.
+        // Search for skipped transactions first: any statement logged between reading `held` and the binlog reset
+        // restarts the inspection.
         let skipped = try await skips.transactionDisplacedByLocalWrite()
         let control = try requireControl()
         let held = try await control.stopApplying()
@@ -80,7 +84,7 @@ final class HistoryInspector: DatabaseComponent {
         }
         if let position = try await control.forgetOwnTransactions(holding: compared, ifStill: held) {
             // The binary log was reset, so positions in the old one mean nothing.
-            skips.channelMark = nil
+            skips.replicaCheckpoint = nil
             comparedThrough = await server.binlog?.end().map { ($0.startOfFile, position) }
             logger.notice(
                 "this follower has logged maintenance such as ANALYZE TABLE or FLUSH; no row has changed, and replication continues",
@@ -93,17 +97,18 @@ final class HistoryInspector: DatabaseComponent {
         let seen = try await requireControl().observe()
         comparedState = GTIDState(seen.binlogState.gtids + seen.slavePosition.gtids)
         let committed = cluster.committed
-        let proven = records.proven
-        if !seen.position.covers(proven) {
+        let crashSafePosition = records.crashSafePosition
+        if !seen.position.covers(crashSafePosition) {
             return needsCopy(
                 .missingWrites,
-                "its binary log was reset or replaced: it held \(proven) and now ends at '\(seen.position)'. The agent cannot know which "
+                "its binary log was reset or replaced: it held \(crashSafePosition) and now ends at '\(seen.position)'. The agent cannot know which "
                     + "transactions the database has")
         }
         let found: HistoryComparison = try await readLog { log in
             let orphans = try (seen.binlogState.gtids + seen.slavePosition.gtids).filter { try !log.contains($0) }
             for gtid in seen.binlogState.gtids {
-                // In the log, and not known here to be committed: that will be decided in a moment.
+                // A transaction that is in the log but not yet known to be committed will soon be decided, so fail and
+                // retry.
                 if let lsn = try log.locate(gtid), lsn > committed {
                     throw ControlError.wrongState("\(gtid) is in the log, and not known to be committed yet")
                 }
@@ -123,13 +128,13 @@ final class HistoryInspector: DatabaseComponent {
 
     // MARK: Doubt and trust
 
-    /// The result of an inspection after which only a copy, or ``trust()``, lets the database continue.
+    /// Records `doubt`, and returns an inspection result after which the database must be rebuilt or trusted.
     private func needsCopy(_ doubt: Doubt, _ reason: String) -> HistoryComparison {
         inspectedDoubt = records.flags.contains(.isBlank) ? .unusable : doubt
         return .purged(reason: reason)
     }
 
-    /// A restart makes the inspection find that a running replica needs a copy.
+    /// Restarts a replica that predates the cluster's last trusted database, so that the inspection orders a rebuild.
     func inspectIfOutdated() {
         if role.state == .replica, records.flags.contains(.predatesTrust) { handle(.restart(reason: Self.outdated)) }
     }
@@ -137,15 +142,15 @@ final class HistoryInspector: DatabaseComponent {
     private static let outdated =
         "the cluster has continued with a database that was in doubt, and this one is not a copy of it"
 
-    /// Removes every reason for doubt, so that the inspection succeeds.
+    /// Clears all evidence against a database that is to be trusted, so that its inspection succeeds.
     private func acceptAsComplete() async throws {
         let control = try requireControl()
         let seen = try await control.observe()
         let hasOrphans = if case .orphans = try await compareWithLog() { true } else { false }
-        if hasOrphans || !seen.position.covers(records.proven) {
+        if hasOrphans || !seen.position.covers(records.crashSafePosition) {
             try await control.setPosition(cluster.position(through: cluster.committed))
         }
-        (skips.channelMark, records.ddlCheckpoint) = (nil, nil)
+        (skips.replicaCheckpoint, records.ddlCheckpoint) = (nil, nil)
         records.flags.remove(.predatesTrust)
         records.trustedAt = cluster.committed
         if let (doubt, reason) = try await recovery.run(isTrusted: true) { _ = needsCopy(doubt, reason) }
@@ -165,7 +170,7 @@ final class HistoryInspector: DatabaseComponent {
 
     // MARK: Binary logging that has failed
 
-    /// What the server was when it could not create its next binary log.
+    /// The role that the server had when it failed to create its next binlog file.
     enum BinlogFailure {
         case onPrimary, onReplica
 
@@ -177,7 +182,8 @@ final class HistoryInspector: DatabaseComponent {
         }
     }
 
-    /// MariaDB goes on committing then, without waiting for the quorum. Only a restart switches the binary log on again.
+    /// Has a server fenced that has disabled its binlog after an error. MariaDB then commits without waiting for the
+    /// quorum, and only a restart enables the binlog again.
     func binlogClosed() {
         switch role.state {
         case .replica, .recovering: binlogFailure = binlogFailure ?? .onReplica
@@ -191,7 +197,7 @@ final class HistoryInspector: DatabaseComponent {
                 reason: "it could not create its next binary log, and has switched logging off; see its error log"))
     }
 
-    /// Makes the suspicion outlive this agent, or learns of one from an earlier run.
+    /// Records a primary's binlog failure on disk, or loads one that an earlier run of the agent recorded.
     func persistBinlogFailure() async throws {
         let isSuspected = binlogFailure == .onPrimary
         let isRecorded = try await threads.runIfActive { [unlogged] in

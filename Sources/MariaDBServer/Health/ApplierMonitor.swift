@@ -9,7 +9,7 @@ import Replication
 
 /// Watches a replica's applier for stalls, for client locks that block it, and for writes that bypass it.
 @NodeLoop
-final class ApplierWatch: DatabaseComponent {
+final class ApplierMonitor: DatabaseComponent {
     let database: LocalDatabase
     /// Since when a replica has applied nothing although the log has more.
     private var idleSince: ClusterCore.Instant?
@@ -25,7 +25,7 @@ final class ApplierWatch: DatabaseComponent {
     var isStalled: Bool { idleSince.map { clock.now - $0 > timeouts.applierStall } ?? false }
     var waitsForLock: Bool { blockedSince != nil }
 
-    /// Whether that lock has lasted longer than those of ordinary reads and backups.
+    /// Whether a client's lock has blocked the applier for longer than ordinary reads and backups do.
     var isBlockedForLong: Bool { blockedSince.map { clock.now - $0 > configuration.stallLimit } ?? false }
 
     func recordProgress(isBehind: Bool, hasAdvanced: Bool) {
@@ -33,7 +33,7 @@ final class ApplierWatch: DatabaseComponent {
         if hasAdvanced || idleSince == nil { idleSince = clock.now }
     }
 
-    /// `read_only` does not stop an administrator.
+    /// Detects a transaction written directly to the replica, which `read_only` allows an administrator to do.
     func findLocalWrite(
         _ seen: DatabaseObservation, _ role: DatabaseRules.ServerRole?
     ) async throws {
@@ -45,7 +45,10 @@ final class ApplierWatch: DatabaseComponent {
         )
     }
 
-    /// - Parameter isStuck: Whether it has applied nothing since the last poll, although the log has more.
+    /// Disconnects clients whose locks block the applier for too long, as PostgreSQL does after
+    /// `max_standby_streaming_delay`.
+    ///
+    /// - Parameter isStuck: Whether the replica is behind, and has applied nothing since the last poll.
     func checkLocks(isStuck: Bool, _ runner: SQLRunner) async throws {
         guard isStuck,
             try await runner.run({ session throws(SQLError) in try DatabaseProbe.applierWaitsForLock(session) })
@@ -63,8 +66,8 @@ final class ApplierWatch: DatabaseComponent {
             metadata: ["sessions": "\(sessions.prefix(10).joined(separator: ", "))"])
     }
 
-    /// MariaDB does not show who holds a metadata lock. The first suspects are transactions and statements that are older than
-    /// the wait. If it lasts twice the limit, as behind LOCK TABLES, all clients are disconnected. Blocks.
+    /// MariaDB does not show who holds a metadata lock. The first suspects are transactions and statements that are
+    /// older than the wait. If it lasts twice the limit, as behind LOCK TABLES, all clients are disconnected. Blocks.
     ///
     /// - Returns: the disconnected sessions, as `12 (app@10.0.0.7:51234)`.
     private nonisolated static func disconnectBlockers(waited: Duration, limit: Duration, _ session: SQLSession)
@@ -79,7 +82,8 @@ final class ApplierWatch: DatabaseComponent {
             COMMAND <> 'Sleep' AND TIME >= \(seconds) OR ID IN (SELECT trx_mysql_thread_id \
             FROM information_schema.INNODB_TRX WHERE trx_started <= NOW() - INTERVAL \(seconds) SECOND)
             """
-        // `trx_started` is in the host's time zone. The agent's own account makes the copies, whose locks end by themselves.
+        // `trx_started` is in the host's time zone. The agent's own sessions are spared: they make copies, whose locks
+        // are temporary.
         let rows = try session.query(
             """
             SET STATEMENT time_zone = 'SYSTEM' FOR SELECT ID, USER, HOST FROM information_schema.PROCESSLIST \
