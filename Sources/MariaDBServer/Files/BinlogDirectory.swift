@@ -26,7 +26,7 @@ package struct BinlogDirectory: Sendable {
     let logger: Logger
 
     /// The transactions in a server's binlog that carry its own server ID.
-    struct LocalTransactions: Sendable {
+    struct LocallyLoggedTransactions: Sendable {
         /// Maintenance statements, such as ANALYZE TABLE, which change no rows.
         var maintenance: Set<GTID> = []
         /// Transactions that may change rows. They need not be orphans: a former leader reapplies its own writes from
@@ -45,11 +45,11 @@ package struct BinlogDirectory: Sendable {
     }
 
     /// Classifies the transactions that `server` itself has logged since `place`; nil if the binlog is unreadable.
-    func ownTransactions(of server: UInt32, since place: BinlogCoordinates) async -> LocalTransactions? {
+    func ownTransactions(of server: UInt32, since place: BinlogCoordinates) async -> LocallyLoggedTransactions? {
         await read {
             let files = try files().filter { $0 >= place.file }
             guard files.first == place.file else { return nil }
-            var found = LocalTransactions()
+            var found = LocallyLoggedTransactions()
             var last: GTID?
             for name in files {
                 var reader = try BinlogReader(path(name), from: name == place.file ? place.offset : magicBytes)
