@@ -7,12 +7,13 @@ import NIOCore
 /// Applies orphans at the primary in their order, each as one transaction or not at all.
 struct OrphanApplier {
     private var writer: RowChangeWriter
-    /// The rows of transactions that were not applied, by hash, with the transaction's GTID. A later change to such a row
-    /// could match its before-image by chance, and overwrite what the primary wrote.
+    /// The rows of transactions that were not applied, by hash, with the transaction's GTID. A later change to such a
+    /// row could match its before-image by chance, and overwrite what the primary wrote.
     private var blockedRows: [Int: String] = [:]
 
     private static let attemptsMax = 5
-    /// A deadlock or a failed Galera certification, a lock wait timeout, and a row that changed under a snapshot.
+    /// The errors that are retried: a deadlock or failed Galera certification, a lock wait timeout, and a row that
+    /// changed under a snapshot.
     private static let transientErrors: Set<UInt32> = [1213, 1205, 1020]
 
     init(isDryRun: Bool) { writer = RowChangeWriter(isDryRun: isDryRun) }
@@ -69,7 +70,7 @@ struct OrphanApplier {
         return OrphanOutcome(gtid: gtid, result: .applied)
     }
 
-    /// The agent's account ignores `read_only`.
+    /// Checks `read_only` explicitly, because the agent's privileged account bypasses it.
     private static func requireWritable(_ session: SQLSession) throws(SQLError) {
         guard try session.query("SELECT \(SQLSession.isReadOnly)").scalar == "0" else {
             throw SQLError(kind: .client, message: "the primary has become read-only")
@@ -108,5 +109,56 @@ struct OrphanApplier {
 
     private static func hashes(_ rows: [[LoggedValue]?], _ table: TableDefinition) -> [Int] {
         rows.compactMap { $0 }.map { table.hash(table.keys(of: $0).first ?? table.baseColumns, $0) }
+    }
+}
+
+/// Reverses orphans on the database that wrote them: the last one first, and all of them or none.
+package enum OrphanUndo {
+    /// The size limit of an undo, which holds all orphans in memory and runs as one transaction.
+    package static let bytesMax = 256 << 20
+
+    /// Undoes the orphans, skipping any that were undone before.
+    ///
+    /// - Returns: Why they cannot be undone; nil on success.
+    package static func undo(_ transactions: [ByteBuffer], isDryRun: Bool, _ session: SQLSession) throws(SQLError)
+        -> String?
+    {
+        if transactions.isEmpty { return nil }
+        var writer = RowChangeWriter(isDryRun: isDryRun)
+        try writer.prepare(session)
+        if !isDryRun { try OrphanLedger.undone.create(session) }
+        try writer.begin(session)
+        for events in transactions.reversed() {
+            let transaction = LoggedTransaction(events)
+            if transaction.isBookkeeping { continue }
+            if let reason = try undo(transaction, &writer, session) {
+                try writer.rollBack(session)
+                return "\(transaction.name) cannot be undone: \(reason)"
+            }
+        }
+        try writer.commit(session)
+        return nil
+    }
+
+    private static func undo(
+        _ transaction: LoggedTransaction, _ writer: inout RowChangeWriter, _ session: SQLSession
+    ) throws(SQLError) -> String? {
+        if let reason = transaction.obstacle { return reason }
+        let digest = transaction.digest
+        guard !transaction.changes.isEmpty, try OrphanLedger.undone.find([digest], session).isEmpty else { return nil }
+        // The ledger row comes first, which also lets later exports recognize the undo as the agent's own transaction.
+        if !writer.isDryRun { try session.query(OrphanLedger.undone.insertion(digest: digest, gtid: transaction.name)) }
+        for change in transaction.changes.reversed() {
+            if let refusal = try writer.write(change.inverse, session) {
+                return refusal.result == .conflict
+                    ? "in \(change.table.name.dotted), \(refusal.reason)" : refusal.reason
+            }
+            guard change.checksForeignKeys, let before = change.before,
+                let table = try writer.catalog.table(change.table.name, session),
+                let cascade = try writer.catalog.cascades(in: table, from: before, to: change.after, session).first
+            else { continue }
+            return "it may have cascaded to rows of \(cascade.key.child.dotted), which the binary log does not record"
+        }
+        return nil
     }
 }

@@ -9,11 +9,10 @@ import NIOCore
 package enum OrphanDisplay {
     private static let pageBytesMax = 2 << 20
 
-    /// Blocks on the disk and on the server.
+    /// Renders one page of an export. Blocks on the disk and on the server.
     ///
-    /// - Parameters:
-    ///   - first: how many transactions to skip.
-    ///   - login: of a server that knows the tables. If it does not answer, the columns are numbered.
+    /// - Parameter first: How many transactions to skip.
+    /// - Parameter login: A server that has the table definitions. If it does not respond, the columns are numbered.
     package static func page(of folder: OrphanFolder, from first: Int, login: SQLConfiguration?) throws -> OrphanPage {
         let reader = try folder.reader()
         var configuration = login
@@ -36,5 +35,41 @@ package enum OrphanDisplay {
             size += displayed.changes.reduce(200) { $0 + $1.size } + displayed.statements.joined().utf8.count
         }
         return OrphanPage(transactions: transactions, next: nil)
+    }
+}
+
+extension DisplayedChange {
+    /// Renders a row change for display. Without a matching table definition, the columns are numbered.
+    init(_ change: RowChange, table: TableDefinition?) {
+        let columns =
+            table.flatMap { $0.matches(change.table) ? $0.columns : nil }
+            ?? change.table.columns.indices.map { ColumnDefinition(name: "@\($0 + 1)", dataType: "") }
+        func display(_ row: [LoggedValue]) -> [String] { zip(columns, row).map { $0.display($1) } }
+        self.init(
+            table: change.table.name.dotted.shortened(to: 200), columns: columns.map { $0.name.shortened(to: 64) },
+            before: change.before.map(display), after: change.after.map(display))
+    }
+
+    /// The approximate size of the displayed change as JSON, in bytes.
+    var size: Int {
+        let lists: [[String]?] = [columns, before, after, current]
+        return lists.flatMap { $0 ?? [] }.reduce(100) { $0 + $1.utf8.count + 4 }
+    }
+}
+
+extension DisplayedTransaction {
+    /// Displays as many changes as fit into `bytesMax`, and at least one.
+    package init(_ transaction: LoggedTransaction, bytesMax: Int, table: (TableName) -> TableDefinition?) {
+        self.init(
+            gtid: transaction.name, time: transaction.time,
+            statements: transaction.statements.prefix(20).map { $0.shortened(to: 2_000) },
+            problem: transaction.problem?.shortened(to: 300))
+        var size = 0
+        for change in transaction.changes where size <= bytesMax {
+            let displayed = DisplayedChange(change, table: table(change.table.name))
+            changes.append(displayed)
+            size += displayed.size
+        }
+        omitted = transaction.changes.count - changes.count + max(0, transaction.statements.count - 20)
     }
 }

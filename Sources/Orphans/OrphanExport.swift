@@ -2,16 +2,17 @@ import ClusterCore
 import Foundation
 import MariaDBWire
 import NIOCore
+import NIOPosix
 import Platform
 import ReplicatedLog
 
-/// Where transactions were put that one node had and the cluster has not.
+/// The location and summary of exported orphans: transactions that one node has and the cluster's log lacks.
 package struct OrphanExport: Sendable, Codable {
     package var directory: String
-    /// The transactions that were found, as far as they are known by name.
+    /// The orphans' GTIDs, separated by commas, as far as they are known.
     package var gtids: String
     package var count: Int
-    /// RFC 3339, UTC.
+    /// The time of the export in RFC 3339 format, in UTC.
     package var exportedAt: String
 
     package init(directory: String, gtids: String, count: Int, exportedAt: String) {
@@ -20,10 +21,8 @@ package struct OrphanExport: Sendable, Codable {
         self.count = count
         self.exportedAt = exportedAt
     }
-}
 
-extension OrphanExport {
-    /// The last transaction of an export, as `mariadb-binlog` has named it; empty if there is no text.
+    /// The last GTID in an export's `orphans.sql`; empty if that file is missing.
     package static func lastGTIDs(in directory: String) -> [GTID] {
         guard
             let text = try? Data(contentsOf: URL(fileURLWithPath: directory + "/orphans.sql"), options: .alwaysMapped),
@@ -33,56 +32,130 @@ extension OrphanExport {
         return GTID(String(decoding: name, as: UTF8.self)).map { [$0] } ?? []
     }
 
-    private static let fileBytesMax = 16 << 20
-
     /// Writes what this node's log holds from `first` on, as binary log files and as text.
     package static func write(_ log: Log, from first: LSN, to directory: String) throws -> OrphanExport {
         try DurableFile.makeDirectory(directory)
-        var files: [String] = []
+        var writer = BinlogFileWriter(directory: directory)
         var gtids: [GTID] = []
         var next = first
-        var pending: [ByteBuffer] = []
-        func writeFile() throws {
-            let number = "\(files.count + 1)"
-            let file = "\(directory)/binlog." + String(repeating: "0", count: max(0, 6 - number.count)) + number
-            try DurableFile.write(Array(buffer: BinlogFile.bytes(of: pending)), to: file)
-            files.append(file)
-            pending = []
-        }
         while next <= log.last {
-            let batches = try log.read(from: next, bytesMax: fileBytesMax)
+            let batches = try log.read(from: next, bytesMax: BinlogFileWriter.fileBytesMax)
             guard let last = batches.last?.last else { break }
             next = last.next
             let entries = try batches.filter { $0.kind != .noOp && $0.kind != .membership }.flatMap { try $0.entries() }
             if entries.isEmpty { continue }
-            // Those of a large transaction have the same GTID.
+            // All fragments of a large transaction have the same GTID.
             for gtid in entries.compactMap(\.gtid) where gtids.last != gtid { gtids.append(gtid) }
-            pending += entries.map(\.body)
-            // A fragment may end inside an event, where a file must not end.
-            if entries.last?.part != .first, entries.last?.part != .middle { try writeFile() }
+            for entry in entries { writer.append(entry.body) }
+            // Never end a file within a fragmented transaction, because a fragment may end inside an event.
+            if entries.last?.part != .first, entries.last?.part != .middle { try writer.flush() }
         }
-        if !pending.isEmpty { try writeFile() }
-        // A witness has no program that could write them as text.
-        if !files.isEmpty {
-            try? OrphanExport.describe(files, in: directory)
+        try writer.flush()
+        // Decoding to SQL may fail, because a witness has no `mariadb-binlog`.
+        if !writer.files.isEmpty {
+            try? describe(writer.files, in: directory)
             try OrphanFolder(directory: directory).seal(shared: GTIDState())
         }
         let listed = gtids.prefix(100).map(\.description).joined(separator: ",") + (gtids.count > 100 ? ",…" : "")
         return OrphanExport(
             directory: directory, gtids: listed, count: gtids.count, exportedAt: Date().formatted(.iso8601))
     }
-}
 
-extension OrphanExport {
     /// Decodes binlog files into the two SQL files of an export.
     package static func describe(_ binlogs: [String], after position: String = "", in directory: String) throws {
         let tool = try ServerProgram.require("mariadb-binlog")
-        // Strict, it fails when nothing comes after the position.
+        // In GTID strict mode, `mariadb-binlog` fails if no transaction follows the start position.
         let start = position.isEmpty ? [] : ["--skip-gtid-strict-mode", "--start-position=\(position)"]
         try ServerProgram.run(
             tool, ["--no-defaults", "--base64-output=decode-rows", "--verbose"] + start + binlogs,
             output: directory + "/orphans.sql")
         try ServerProgram.run(tool, ["--no-defaults"] + start + binlogs, output: directory + "/orphans.replay.sql")
     }
+}
 
+/// Copies the end of a server's binlog to files over a replication connection. That works whatever the server's
+/// release, file locations and binlog encryption.
+package final class OrphanReader: @unchecked Sendable {  // all state is confined to the event loop of its source
+    private let skipped: GTIDPosition
+    private let ended: EventLoopPromise<Void>
+    private var writer: BinlogFileWriter
+
+    private init(directory: String, skipped: GTIDPosition, ended: EventLoopPromise<Void>) {
+        self.skipped = skipped
+        writer = BinlogFileWriter(directory: directory)
+        self.ended = ended
+    }
+
+    /// - Parameter configuration: Starts the dump at or before the first wanted transaction.
+    /// - Parameter skipped: Transactions through this position are not written.
+    /// - Returns: The paths of the files.
+    package static func read(
+        _ configuration: BinlogSource.Configuration, skipping skipped: GTIDPosition = GTIDPosition(),
+        to directory: String
+    ) async throws -> [String] {
+        // The reader gets its own event loop, because it blocks on disk writes.
+        let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
+        let loop = group.next()
+        let reader = OrphanReader(directory: directory, skipped: skipped, ended: loop.makePromise())
+        do {
+            let source = try await BinlogSource.connect(configuration, on: loop, delegate: reader).get()
+            try await reader.ended.futureResult.get()
+            let files = try await loop.submit {
+                source.close()
+                try reader.writer.flush()
+                return reader.writer.files
+            }.get()
+            try await group.shutdownGracefully()
+            return files
+        } catch {
+            reader.ended.fail(error)
+            try await group.shutdownGracefully()
+            throw error
+        }
+    }
+}
+
+extension OrphanReader: BinlogSourceDelegate {
+    package func binlogSource(_ source: BinlogSource, captured transactions: [CapturedTransaction]) {
+        for transaction in transactions where transaction.events.readableBytes > 0 && !skipped.covers(transaction.gtid)
+        {
+            writer.append(transaction.events)
+            let isComplete = transaction.part == .whole || transaction.part == .last
+            guard isComplete, writer.pendingBytes >= BinlogFileWriter.fileBytesMax else { continue }
+            do { try writer.flush() } catch { ended.fail(error) }
+        }
+    }
+
+    package func binlogSourceAlive(_ source: BinlogSource) {
+        // A heartbeat means that the server has sent its whole binlog.
+        if source.heartbeats > 0 { ended.succeed() }
+    }
+
+    package func binlogSourceClosed(_ source: BinlogSource, error: BinlogSourceError?) {
+        ended.fail(error ?? ControlError.wrongState("the connection for the export was closed"))
+    }
+}
+
+/// Writes the events of an export to numbered binlog files.
+private struct BinlogFileWriter {
+    static let fileBytesMax = 16 << 20
+
+    let directory: String
+    private(set) var files: [String] = []
+    private(set) var pending: [ByteBuffer] = []
+    private(set) var pendingBytes = 0
+
+    mutating func append(_ events: ByteBuffer) {
+        pending.append(events)
+        pendingBytes += events.readableBytes
+    }
+
+    /// Writes the pending events as the next file. Blocks.
+    mutating func flush() throws {
+        if pending.isEmpty { return }
+        let file = "\(directory)/binlog." + String(format: "%06ld", files.count + 1)
+        try DurableFile.write(Array(buffer: BinlogFile.bytes(of: pending)), to: file)
+        files.append(file)
+        (pending, pendingBytes) = ([], 0)
+    }
 }

@@ -1,0 +1,93 @@
+import ClusterCore
+import DataTransfer
+import MariaDBClient
+import NIOPosix
+
+/// A MariaDB server under the agent's control, run either by the agent (``ManagedServer``) or by the administrator
+/// (``AttachedServer``).
+package protocol DatabaseServer: Sendable {
+    /// How the agent logs in for administration.
+    var administration: SQLConfiguration { get }
+
+    /// The error log, the schema files and the binlog are nil if the agent has no access to the server's files.
+    var errorLog: ErrorLog? { get }
+    var schemaFiles: SchemaFiles? { get }
+    var binlog: BinlogDirectory? { get }
+    /// The account that the agent maintains for itself; nil if the administrator provides one.
+    var agentAccount: AgentAccount? { get }
+
+    /// Adopts the server if it is running, and starts it otherwise. Returns when it accepts logins.
+    func start() async throws -> StartedServer
+
+    /// The configured values of the variables that decide which statements the server accepts as a primary.
+    var strictness: [DatabaseRules.RequiredVariable] { get }
+
+    /// Whether the event scheduler runs while this server is the primary.
+    var runsEvents: Bool { get }
+
+    // MARK: Copies
+
+    /// What `mariadb-backup` needs to copy this server while it runs.
+    func copySource(isPrimary: Bool) throws -> CopyDonor.Source
+    /// A receiver that stores a copy of another member's data beside this server's data directory.
+    func copyReceiver() throws -> CopyReceiver
+    /// Throws if this host cannot use or store the copy. Called while the server still runs.
+    func check(_ copy: CopyBeginning) throws
+    /// Removes the old data if the disk cannot hold the copy as well. The server must be stopped.
+    func makeRoom(for copy: CopyBeginning) throws
+    /// Replaces this server's data directory with the completed copy.
+    func finishReplacing() throws
+    /// Deletes the old data directory that ``finishReplacing()`` set aside.
+    func removeReplaced() throws
+}
+
+package struct StartedServer: Sendable {
+    var process: any RunningServer
+    /// Whether the server was already running.
+    var adopted: Bool
+    /// Whether the data directory was just installed, and is empty.
+    var isNew = false
+    /// Whether this is the first start on a copy of another member's data.
+    var isCopy = false
+}
+
+/// The handle with which a running server is stopped.
+protocol RunningServer: Sendable {
+    /// Kills the server so that no waiting commit can complete. Returns when it has exited.
+    func fence() async throws
+    /// Shuts the server down cleanly. Safe only if no commit waits for its quorum.
+    func stop() async throws
+}
+
+enum LoginAttempt: Sendable {
+    case succeeded
+    /// The server does not run, or is still starting.
+    case noListener
+    case failed
+}
+
+extension DatabaseServer {
+    /// Runs `body` on a pool thread, with a new administrative session.
+    func withSession<Value: Sendable>(
+        on threads: NIOThreadPool, _ body: @escaping @Sendable (SQLSession) throws -> Value
+    ) async throws -> Value {
+        try await threads.runIfActive {
+            let session = try SQLSession(administration)
+            defer { session.close() }
+            return try body(session)
+        }
+    }
+
+    func attemptLogin(_ threads: NIOThreadPool) async -> LoginAttempt {
+        var configuration = administration
+        configuration.connectTimeout = .seconds(2)
+        configuration.readTimeout = .seconds(2)
+        do {
+            try await threads.runIfActive { [configuration] in try SQLSession(configuration).close() }
+            return .succeeded
+        } catch { return (error as? SQLError)?.hasNoListener == true ? .noListener : .failed }
+    }
+
+    /// Whether the server accepts the agent's login.
+    func answers(_ threads: NIOThreadPool) async -> Bool { await attemptLogin(threads) == .succeeded }
+}
