@@ -4,7 +4,7 @@ import Testing
 
 /// One seed of each system. The slow tier runs many more with the optimised simulator, and the seeds that once found a bug.
 @Suite struct SimulationTests {
-    @Test(arguments: [SimulatedSystem.logs, .sites, .databases, .bridges, .leases])
+    @Test(arguments: [SimulatedSystem.logs, .sites, .leases])
     func theInvariantsHoldWhateverFails(system: SimulatedSystem) async throws {
         print("\(system), seed 1: \(try await system.run(seed: 1))")
     }
@@ -14,8 +14,18 @@ import Testing
         #expect(counts.survived > counts.lost && counts.atReplica > counts.statements / 20, "seed 1: \(counts)")
     }
 
-    @Test func databasesRestartAtAnyTime() throws {
-        #expect(
-            try (UInt64(1)...8).contains { try SimulatedSystem.runDatabases(seed: $0, restarts: true).restarts > 0 })
+    /// The two runs share the node's loop, so their reconcilers' tasks interleave.
+    @Test(arguments: [SimulatedSystem.databases, .bridges])
+    func aSeedKeepsTheInvariantsAndReplaysExactly(system: SimulatedSystem) async throws {
+        async let first = system.run(seed: 1)
+        let second = try await system.run(seed: 1)
+        #expect(try await first == second)
+    }
+
+    @Test func databasesRestartAtAnyTime() async throws {
+        for seed: UInt64 in 1...8 {
+            if try await SimulatedSystem.runDatabases(seed: seed, restarts: true).restarts > 0 { return }
+        }
+        Issue.record("no seed restarted a database")
     }
 }

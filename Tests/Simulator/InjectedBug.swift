@@ -9,12 +9,13 @@ struct InjectedBug: Sendable {
     static var all: [InjectedBug] {
         let logs = Sabotage.allCases.map { bug in
             InjectedBug(name: "logs: \(bug)", seeds: [bug.likelySeed] + (1...1_000)) {
-                _ = try SimulatedSystem.runLogs(Scenario(seed: $0, steps: SimulatedSystem.steps / 5, sabotage: bug))
+                _ = try await SimulatedSystem.runLogs(
+                    Scenario(seed: $0, steps: SimulatedSystem.steps / 5, sabotage: bug))
             }
         }
         let databases = DatabaseSabotage.allCases.map { bug in
             InjectedBug(name: "databases: \(bug)", seeds: [bug.likelySeed] + (1...200)) {
-                _ = try SimulatedSystem.runDatabases(seed: $0, sabotage: bug)
+                _ = try await SimulatedSystem.runDatabases(seed: $0, sabotage: bug)
             }
         }
         let proxy = ProxySabotage.allCases.map { bug in
@@ -24,7 +25,7 @@ struct InjectedBug: Sendable {
         }
         let bridges = BridgeSabotage.allCases.map { bug in
             InjectedBug(name: "bridges: \(bug)", seeds: Array(1...40)) {
-                _ = try SimulatedSystem.runBridges(seed: $0, sabotage: bug)
+                _ = try await SimulatedSystem.runBridges(seed: $0, sabotage: bug)
             }
         }
         let leases = LeaseSabotage.allCases.map { bug in

@@ -10,7 +10,7 @@ struct RegressionSeed: Sendable {
         }
         let withoutRebuilds = [422_684_968, 627_545_759, 269_969_832].map {
             RegressionSeed(name: "databases without rebuilds", seed: $0) {
-                _ = try SimulatedSystem.runDatabases(seed: $0, rebuilds: false)
+                _ = try await SimulatedSystem.runDatabases(seed: $0, rebuilds: false)
             }
         }
         // The only node that may lead has diverged, so its database is rebuilt while it leads.

@@ -1,3 +1,5 @@
+import Platform
+
 /// What the simulator can run. A seed determines a whole run.
 enum SimulatedSystem: String, CaseIterable, Sendable {
     /// Raft and the replicated log, on simulated disks and networks.
@@ -21,12 +23,12 @@ enum SimulatedSystem: String, CaseIterable, Sendable {
     @discardableResult
     func run(seed: UInt64, tracing: Bool = false) async throws -> String {
         switch self {
-        case .logs: "\(try Self.runLogs(Scenario(seed: seed, steps: Self.steps), tracing: tracing))"
-        case .sites: "\(try Self.runSites(seed: seed, tracing: tracing))"
-        case .databases: "\(try Self.runDatabases(seed: seed, tracing: tracing))"
-        case .restarts: "\(try Self.runDatabases(seed: seed, restarts: true, tracing: tracing))"
+        case .logs: "\(try await Self.runLogs(Scenario(seed: seed, steps: Self.steps), tracing: tracing))"
+        case .sites: "\(try await Self.runSites(seed: seed, tracing: tracing))"
+        case .databases: "\(try await Self.runDatabases(seed: seed, tracing: tracing))"
+        case .restarts: "\(try await Self.runDatabases(seed: seed, restarts: true, tracing: tracing))"
         case .proxy: "\(try await Self.runProxy(seed: seed, tracing: tracing))"
-        case .bridges: "\(try Self.runBridges(seed: seed))"
+        case .bridges: "\(try await Self.runBridges(seed: seed))"
         case .leases: "\(try Self.runLeases(seed: seed))"
         }
     }
@@ -34,29 +36,31 @@ enum SimulatedSystem: String, CaseIterable, Sendable {
     /// The length of one run of a cluster.
     static let steps = 20_000
 
-    static func runLogs(_ scenario: Scenario, tracing: Bool = false) throws -> Simulation.Counts {
+    static func runLogs(_ scenario: Scenario, tracing: Bool = false) async throws -> Simulation.Counts {
         let simulation = Simulation(scenario, tracing: tracing)
-        try run(simulation)
+        try await run(simulation)
         return simulation.counts
     }
 
-    static func runSites(seed: UInt64, tracing: Bool = false) throws -> Simulation.Counts {
+    static func runSites(seed: UInt64, tracing: Bool = false) async throws -> Simulation.Counts {
         var scenario = Scenario(seed: seed, steps: steps)
         scenario.moveVotes()
-        return try runLogs(scenario, tracing: tracing)
+        return try await runLogs(scenario, tracing: tracing)
     }
 
+    @NodeLoop
     static func runDatabases(
         seed: UInt64, sabotage: DatabaseSabotage? = nil, rebuilds: Bool = true, restarts: Bool = false,
         tracing: Bool = false
-    ) throws -> DatabaseWorld.Counts {
+    ) async throws -> DatabaseWorld.Counts {
         var scenario = Scenario(seed: seed, steps: steps)
         // Retention, membership changes and leadership transfers are covered by `logs`.
         (scenario.trims, scenario.transfers, scenario.changesMembership, scenario.spares) = (false, false, false, 0)
         (scenario.rebuilds, scenario.restarts) = (rebuilds, restarts)
         let simulation = Simulation(scenario, tracing: tracing)
         let world = DatabaseWorld(simulation, sabotage: sabotage)
-        try run(simulation)
+        defer { for agent in world.agents { agent.backend?.crash() } }
+        try await run(simulation)
         return world.counts
     }
 
@@ -71,9 +75,10 @@ enum SimulatedSystem: String, CaseIterable, Sendable {
         return world.counts
     }
 
-    static func runBridges(seed: UInt64, sabotage: BridgeSabotage? = nil) throws -> BridgeWorld.Counts {
+    @NodeLoop
+    static func runBridges(seed: UInt64, sabotage: BridgeSabotage? = nil) async throws -> BridgeWorld.Counts {
         let world = BridgeWorld(seed: seed, sabotage: sabotage)
-        try world.run(steps: 40_000)
+        try await world.run(steps: 40_000)
         return world.counts
     }
 
@@ -83,7 +88,7 @@ enum SimulatedSystem: String, CaseIterable, Sendable {
         return world.counts
     }
 
-    private static func run(_ simulation: Simulation) throws {
-        do { try simulation.run() } catch { throw Violation("step \(simulation.counts.steps): \(error)") }
+    private static func run(_ simulation: Simulation, isolation: isolated (any Actor)? = #isolation) async throws {
+        do { try await simulation.run() } catch { throw Violation("step \(simulation.counts.steps): \(error)") }
     }
 }

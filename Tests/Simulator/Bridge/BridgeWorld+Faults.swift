@@ -2,7 +2,7 @@ import ClusterCore
 
 /// What befalls nodes, agents and leadership, and what the agents see of it.
 extension BridgeWorld {
-    func fault(at index: Int) throws {
+    func fault(at index: Int) {
         guard faultsHappen else { return }
         let number = Int(chance.below(3))
         switch chance.below(12) {
@@ -11,23 +11,24 @@ extension BridgeWorld {
         case 3: sites[index].nodes[number].isReachable.toggle()
         case 4:
             agents[index].isRunning = false
+            agents[index].backend.crash()
         case 5, 6: if !agents[index].isRunning { startAgent(index) }
         case 7:
             // A leader lost; whoever can serve is elected later.
             if often(300) {
                 leader = nil
-                for other in agents.indices { tell(other) }
+                for other in agents.indices { notify(other) }
             }
         case 8, 9:
             if leader == nil {
                 let other = Int(chance.below(2))
                 if agents[other].isRunning, agents[other].mayLead || often(100) { elect(other) }
             }
-        case 10 where often(100): try setBack(at: index)
+        case 10 where often(100): setBack(at: index)
         case 10 where often(100):
             // An administrator gives up what is not in the log.
-            if leader == index, agents[index].isRunning { try handle(.abandon(target: nil), at: index) }
-        case 10: if leader == index, agents[index].isRunning { try handle(.stepDown(target: nil), at: index) }
+            if leader == index, agents[index].isRunning { handle(.abandon(target: nil), at: index) }
+        case 10: if leader == index, agents[index].isRunning { handle(.stepDown(target: nil), at: index) }
         default: break
         }
     }
@@ -46,19 +47,19 @@ extension BridgeWorld {
     }
 
     /// All nodes are lost, and come back as they were some transactions ago: a crash of all hosts, or an older backup.
-    private func setBack(at index: Int) throws {
+    private func setBack(at index: Int) {
         counts.setBacks += 1
         agents[index].isCapturing = false
         if agents[index].isRunning {
-            try handle(.captureLost(reason: "all nodes are gone"), at: index)
-            try handle(.endpoint(nil, reason: "all nodes are gone"), at: index)
+            handle(.captureLost(reason: "all nodes are gone"), at: index)
+            handle(.endpoint(nil, reason: "all nodes are gone"), at: index)
         }
         let logged = log.reduce(0) { max($0, $1?.site == index ? $1?.sequence ?? 0 : 0) }
         sites[index].setBack(by: Int(chance.below(6)), own: index, logged: logged)
     }
 
     /// Time does its work at the nodes, and the administrator at a site that has diverged.
-    func mendSite(at index: Int) throws {
+    func repairSite(at index: Int) {
         let number = Int(chance.below(3))
         switch (sites[index].nodes[number].life, sites[index].nodes[number].isMember) {
         case (.frozen, true):
@@ -74,11 +75,11 @@ extension BridgeWorld {
         switch agents[index].bridge.state {
         case .diverged where often(200):
             sites[index].rebuild(from: log.prefix(committed))
-            try handle(.retry, at: index)
+            handle(.retry, at: index)
         case .needsCopy where often(200):
             sites[index].rebuild(from: log.prefix(committed))
-            try handle(.retry, at: index)
-        case .following(.faulted): try handle(.retry, at: index)
+            handle(.retry, at: index)
+        case .following(.faulted): handle(.retry, at: index)
         default: break
         }
     }
@@ -96,7 +97,7 @@ extension BridgeWorld {
     }
 
     /// The agent's probes: which endpoint is best, and whether the channel and the capture are where they should be.
-    func look(at index: Int) throws {
+    func probe(at index: Int) {
         if leader == nil, !faultsHappen, agents[index].mayLead { elect(index) }
         guard agents[index].isRunning else { return }
         let usable = sites[index].nodes.indices.filter {
@@ -107,22 +108,22 @@ extension BridgeWorld {
             // The choice sticks.
         } else {
             let new = usable.isEmpty ? nil : EndpointID(usable[Int(chance.below(UInt64(usable.count)))])
-            if new != present { try handle(.endpoint(new, reason: "drawn"), at: index) }
+            if new != present { handle(.endpoint(new, reason: "injected fault"), at: index) }
         }
         switch agents[index].bridge.state {
         case .following(.running(let id)), .promoting(.applying(let id), _):
             let node = sites[index].nodes[id.index]
             if node.answers, node.channel == nil || node.channel?.grant != agents[index].validGrant {
-                try handle(.channelLost(id, reason: "it is gone"), at: index)
+                handle(.channelLost(id, reason: "it is gone"), at: index)
             }
         case .sourcing(.running, _):
-            if !agents[index].isCapturing { try handle(.captureLost(reason: "it is gone"), at: index) }
+            if !agents[index].isCapturing { handle(.captureLost(reason: "it is gone"), at: index) }
         case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged, .needsCopy, .stopped: break
         }
     }
 
     /// Nodes that come back are set as the bridge wants them.
-    func mend(at index: Int) {
+    func enforcePolicy(at index: Int) {
         guard agents[index].isRunning else { return }
         for number in sites[index].nodes.indices where sites[index].nodes[number].answers {
             switch agents[index].bridge.site {

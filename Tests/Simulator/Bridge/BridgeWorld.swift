@@ -1,7 +1,11 @@
 import ClusterCore
+import Platform
+import Reconciler
 
-/// Two sites with an agent each, a log that both see, and an oracle in Raft's place: at most one leader a term, and what is committed
-/// stays. Whatever fails is drawn from a seed.
+/// Two Galera sites, each driven by the production ``RoleReconciler`` and ``Bridge``, with faults from a seed.
+///
+/// An oracle with one shared log replaces Raft: a term has at most one leader, and committed entries are never lost.
+@NodeLoop
 final class BridgeWorld {
     struct Counts {
         var writes = 0
@@ -15,9 +19,10 @@ final class BridgeWorld {
     }
 
     var chance: SplitMix64
+    let scheduler = ActionScheduler()
     let sabotage: BridgeSabotage?
     var sites = [ModelSite(), ModelSite()]
-    var agents = [ModelAgent(), ModelAgent()]
+    var agents: [ModelAgent] = []
     var counts = Counts()
     /// Entries by index; LSN is the index plus one. Nil is a no-op.
     var log: [SiteTransaction?] = []
@@ -32,42 +37,52 @@ final class BridgeWorld {
     init(seed: UInt64, sabotage: BridgeSabotage? = nil) {
         chance = SplitMix64(seed: seed)
         self.sabotage = sabotage
+        agents = sites.indices.map(makeAgent)
         elect(0)
-        for index in agents.indices { startAgent(index) }
     }
 
     func often(_ perMille: UInt64) -> Bool { chance.below(1_000) < perMille }
 
     // MARK: Running
 
-    func run(steps: Int) throws {
-        for _ in 0..<steps { try step() }
+    func run(steps: Int) async throws {
+        for index in agents.indices { startAgent(index) }
+        defer { for agent in agents { agent.backend.crash() } }
+        try await advance(steps: steps)
         faultsHappen = false
         for index in sites.indices {
             for node in sites[index].nodes.indices { restore(node, at: index) }
             if !agents[index].isRunning { startAgent(index) }
         }
         if leader == nil { elect(agents[0].mayLead ? 0 : 1) }
-        for _ in 0..<20_000 { try step() }
+        try await advance(steps: 20_000)
         try checkConverged()
     }
 
-    private func step() throws {
-        let index = Int(chance.below(2))
+    private func advance(steps: Int) async throws {
+        try await scheduler.endStep()
+        for _ in 0..<steps {
+            let index = Int(chance.below(2))
+            try step(at: index)
+            try await scheduler.endStep()
+            try checkChannels(at: index)
+        }
+    }
+
+    private func step(at index: Int) throws {
         switch chance.below(100) {
         case 0..<6: try write(at: index)
         case 6..<24: capture(at: index)
         case 24..<32: commitSome()
         case 32..<46: fetch(at: index)
         case 46..<60: try apply(at: index)
-        case 60..<72: try finishOrder(at: index)
-        case 72..<80: try hearNews(at: index)
-        case 80..<88: try look(at: index)
-        case 88..<92: mend(at: index)
-        case 92..<95: try mendSite(at: index)
-        default: try fault(at: index)
+        case 60..<72: try finishAction(at: index)
+        case 72..<80: deliverLeadership(at: index)
+        case 80..<88: probe(at: index)
+        case 88..<92: enforcePolicy(at: index)
+        case 92..<95: repairSite(at: index)
+        default: fault(at: index)
         }
-        try checkChannels(at: index)
     }
 
     // MARK: Clients, capture, commit
@@ -123,7 +138,7 @@ final class BridgeWorld {
         leader = index
         log.append(nil)
         noOp = log.count
-        for other in agents.indices { tell(other) }
+        for other in agents.indices { notify(other) }
     }
 
     func leadership(_ index: Int) -> LeadershipView {
@@ -133,53 +148,47 @@ final class BridgeWorld {
             ? .leader(term: term, noOp: LSN(UInt64(noOp)), settled: settled) : .follower(term: term, settled: settled)
     }
 
-    func tell(_ index: Int) { agents[index].news.append(leadership(index)) }
+    func notify(_ index: Int) { agents[index].undeliveredViews.append(leadership(index)) }
 
-    private func hearNews(at index: Int) throws {
+    private func deliverLeadership(at index: Int) {
         guard agents[index].isRunning else { return }
-        if agents[index].news.isEmpty { agents[index].news.append(leadership(index)) }
-        let news = agents[index].news.removeFirst()
-        if !news.leads { agents[index].isCapturing = false }
-        try handle(.leadership(news), at: index)
+        if agents[index].undeliveredViews.isEmpty { agents[index].undeliveredViews.append(leadership(index)) }
+        let view = agents[index].undeliveredViews.removeFirst()
+        if !view.isLeader { agents[index].isCapturing = false }
+        agents[index].backend.reconciler.leadershipChanged(to: view)
     }
 
     // MARK: Agents
 
+    private func makeAgent(_ index: Int) -> ModelAgent {
+        ModelAgent(backend: SimulatedBackend(Bridge(), in: self, at: index))
+    }
+
     func startAgent(_ index: Int) {
-        agents[index] = ModelAgent()
+        agents[index] = makeAgent(index)
         agents[index].sentThrough = committed
-        agents[index].news = [leadership(index)]
-        let effects = agents[index].bridge.begin()
-        agents[index].order = effects.order
+        agents[index].undeliveredViews = [leadership(index)]
+        agents[index].backend.reconciler.start()
     }
 
-    func handle(_ event: BridgeEvent, at index: Int) throws {
-        let effects = agents[index].bridge.handle(event)
-        try carryOut(effects, at: index)
+    func handle(_ event: BridgeEvent, at index: Int) { agents[index].backend.reconciler.handle(event) }
+    func setMayLead(_ mayLead: Bool, at index: Int) { agents[index].mayLead = mayLead }
+
+    func resign(at index: Int) {
+        guard leader == index else { return }
+        leader = nil
+        for other in agents.indices { notify(other) }
     }
 
-    private func carryOut(_ effects: BridgeEffects, at index: Int) throws {
-        if let order = effects.order {
-            if let old = agents[index].order { superseded(old, at: index) }
-            agents[index].order = order
-            begin(order, at: index)
-        }
-        if let able = effects.mayLead { agents[index].mayLead = able }
-        if effects.resign != nil, leader == index {
-            leader = nil
-            for other in agents.indices { tell(other) }
-        }
-        if effects.handOver != nil, leader == index { try handOver(from: index) }
-    }
-
-    private func handOver(from index: Int) throws {
+    func handOver(to target: NodeNumber?, at index: Int) throws {
+        guard leader == index else { return }
         switch agents[index].bridge.state {
         case .draining where agents[index].bridge.isAbandoned: break
         case .draining(.handingOver, _, _), .needsCopy: try checkHandOver(from: index)
         case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged, .stopped: break
         }
         if often(300) || !agents[1 - index].isRunning {
-            try handle(.handOverFailed(reason: "drawn"), at: index)
+            handle(.handOverFailed(reason: "injected fault"), at: index)
         } else {
             counts.handOvers += 1
             committed = log.count
@@ -222,8 +231,4 @@ final class BridgeWorld {
         sites[index].commit(next)
         counts.applied += 1
     }
-}
-
-extension LeadershipView {
-    var leads: Bool { if case .leader = self { true } else { false } }
 }

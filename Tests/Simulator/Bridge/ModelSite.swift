@@ -1,4 +1,6 @@
 import ClusterCore
+import Platform
+import Reconciler
 
 /// A transaction of a site's cluster: the site is its domain.
 struct SiteTransaction: Hashable {
@@ -75,12 +77,13 @@ struct ModelSite {
 }
 
 /// The agent beside a site.
+@NodeLoop
 struct ModelAgent {
+    let backend: SimulatedBackend<BridgeWorld>
     var isRunning = true
-    var bridge = Bridge()
-    var order: RoleOrder<BridgeAction>?
+    var pending: PendingAction<Bridge>?
     /// What Raft has said and the agent has not heard yet.
-    var news: [LeadershipView] = []
+    var undeliveredViews: [LeadershipView] = []
     var validGrant: Int?
     /// Of the order to start a channel that is under way.
     var pendingGrant = 0
@@ -90,4 +93,6 @@ struct ModelAgent {
     var gate = CommitGate(holdsCommits: false, batchEntriesMax: 1)
     var isCapturing = false { didSet { if !isCapturing { gate.detach() } } }
     var mayLead = false
+
+    var bridge: Bridge { backend.reconciler.machine }
 }

@@ -1,6 +1,9 @@
 import ClusterCore
+import Platform
+import Reconciler
 
 /// A node's database, and what its agent keeps of it.
+@NodeLoop
 final class DatabaseAgent {
     let index: Int
     var database = ModelDatabase()
@@ -9,9 +12,8 @@ final class DatabaseAgent {
     /// Through here no crash takes away the changes of what its binlog names. It outlives the agent's process.
     private(set) var proven = 0
 
-    // Of the agent's process; all of it is gone when that ends.
-    var role = DatabaseRole()
-    var leadership: LeadershipView?
+    // The state of the agent's process, which a crash loses.
+    private(set) var backend: SimulatedBackend<DatabaseWorld>?
     var gate = DatabaseAgent.newGate
     var capture: Capture?
     /// Counts the capture's connections.
@@ -39,9 +41,12 @@ final class DatabaseAgent {
 
     init(index: Int) { self.index = index }
 
-    func startAgent() {
-        role = DatabaseRole()
-        leadership = nil
+    var state: DatabaseState { backend?.reconciler.machine.state ?? .starting }
+    func handle(_ event: DatabaseEvent) { backend?.reconciler.handle(event) }
+
+    func start(in world: DatabaseWorld) {
+        backend?.crash()
+        backend = SimulatedBackend(DatabaseRole(), in: world, at: index)
         gate = Self.newGate
         capture = nil
         owesAcknowledgement = false

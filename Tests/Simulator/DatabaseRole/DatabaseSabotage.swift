@@ -37,6 +37,9 @@ enum DatabaseSabotage: String, CaseIterable, Sendable {
     /// Trusts a follower that may lack a confirmed change, when all databases are in doubt. (I14)
     case trustsAnyDatabase
 
+    /// Whether the bug shows only after a power cut of all hosts, which is otherwise rare.
+    var needsBlackout: Bool { self == .waitsForACopyForever || self == .trustsAnyDatabase }
+
     /// Where to look first: the seed that found it when this was written.
     var likelySeed: UInt64 {
         switch self {

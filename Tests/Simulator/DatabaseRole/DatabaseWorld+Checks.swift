@@ -10,7 +10,7 @@ extension DatabaseWorld {
             throw Violation("I3: database \(index + 1) is opened and holds no commits")
         }
         guard agent.database.binlog.count <= history.count || agent.capture != nil else { return }
-        guard case .promoting(.opening, let term) = agent.role.state else { return }
+        guard case .promoting(.opening, let term) = agent.state else { return }
         if let other = writable[term], other != index {
             throw Violation("I4: databases \(other + 1) and \(index + 1) are writable in term \(term)")
         }
@@ -39,7 +39,7 @@ extension DatabaseWorld {
     func checkServing(_ index: Int) throws {
         let agent = agents[index]
         guard agent.database.isWritable, let raft = simulation.nodes[index].raft, raft.role != .leader,
-            agent.role.state != .adopted
+            agent.state != .adopted
         else {
             agent.servesInVainSince = nil
             return
@@ -48,7 +48,7 @@ extension DatabaseWorld {
         agent.servesInVainSince = since
         guard simulation.time - since < 1_500 * millisecond else {
             throw Violation(
-                "I4: database \(index + 1) has been writable for 1.5 s without leadership: \(agent.role.state)")
+                "I4: database \(index + 1) has been writable for 1.5 s without leadership: \(agent.state)")
         }
     }
 
@@ -67,11 +67,11 @@ extension DatabaseWorld {
         case 1:
             guard agent.capture != nil, simulation.nodes[index].raft != nil else { return }
             agent.disconnect()
-            try carryOut(agent.role.handle(.captureLost(reason: "the connection broke")), at: index)
+            agent.handle(.captureLost(reason: "the connection broke"))
         case 2, 3:
             guard let leader = simulation.leaders.randomElement(using: &chance), hasDatabase(leader) else { return }
             let target = chance.below(2) == 0 ? nil : simulation.nodes[index].number
-            try carryOut(agents[leader].role.handle(.stepDown(target: target)), at: leader)
+            agents[leader].handle(.stepDown(target: target))
         case 4:
             // A client's session is killed while it waits: it commits without its ACK.
             guard agent.database.isWritable, agent.database.waiters > 0, chance.below(4) == 0 else { return }
@@ -82,19 +82,19 @@ extension DatabaseWorld {
             guard simulation.scenario.rebuilds, simulation.nodes[index].raft != nil, chance.below(4) == 0 else {
                 return
             }
-            try carryOut(agent.role.handle(.rebuild(reason: "somebody asked for it")), at: index)
+            agent.handle(.rebuild(reason: "somebody asked for it"))
         case 6:
             guard simulation.scenario.rebuilds, agent.database.isRunning else { return }
             administrate(index)
-            later(.look(life: life, process: agent.database.process), at: index, within: 600 * millisecond)
+            later(.probe(life: life, process: agent.database.process), at: index, within: 600 * millisecond)
         case 7:
             guard simulation.scenario.restarts, let raft = simulation.nodes[index].raft, raft.role != .leader else {
                 return
             }
-            try carryOut(agent.role.handle(.restart(reason: "another release is installed")), at: index)
+            agent.handle(.restart(reason: "another release is installed"))
         default:
             guard simulation.scenario.rebuilds else { return }
-            blackout = chance.below(8) == 0 ? .due : nil
+            blackout = chance.below(8) == 0 || sabotage?.needsBlackout == true ? .due : nil
             try heal()
         }
     }
@@ -110,21 +110,21 @@ extension DatabaseWorld {
         }
     }
 
-    func look(_ index: Int) throws {
+    func probe(_ index: Int) {
         let agent = agents[index]
         let isRight: Bool? =
-            switch agent.role.state {
+            switch agent.state {
             case .primary: agent.database.isWritable && agent.database.holdsCommits
             case .replica: agent.database.isFollowing
             default: nil
             }
         if isRight == false {
-            try carryOut(agent.role.handle(.deviated(reason: "somebody has changed it")), at: index)
+            agent.handle(.deviated(reason: "somebody has changed it"))
         }
         // As long as it takes: the agent looks every second.
         guard isRight != true, agent.database.isRunning else { return }
         later(
-            .look(life: simulation.nodes[index].life, process: agent.database.process), at: index,
+            .probe(life: simulation.nodes[index].life, process: agent.database.process), at: index,
             within: 600 * millisecond)
     }
 
@@ -133,7 +133,7 @@ extension DatabaseWorld {
     /// One primary in the leader's term, and everybody has the whole history.
     var isRecovered: Bool {
         let primaries = agents.filter { $0.database.isWritable }
-        guard primaries.count == 1, let primary = primaries.first, case .primary(let term) = primary.role.state,
+        guard primaries.count == 1, let primary = primaries.first, case .primary(let term) = primary.state,
             simulation.nodes[primary.index].raft?.term == term, primary.database.waiters == 0
         else { return false }
         return agents.allSatisfy { agent in
@@ -151,9 +151,9 @@ extension DatabaseWorld {
         }
     }
 
-    var story: String {
+    var summary: String {
         agents.filter { hasDatabase($0.index) }.map { agent in
-            "\(agent.index + 1) \(agent.role.state) binlog \(agent.database.binlog.count) waiting \(agent.database.waiters)"
+            "\(agent.index + 1) \(agent.state) binlog \(agent.database.binlog.count) waiting \(agent.database.waiters)"
         }.joined(separator: "; ") + " of \(history.count)"
     }
 }

@@ -107,7 +107,7 @@ extension DatabaseWorld {
             let first = try simulation.propose(group.count, transactions: group, at: index)
         else {
             agent.disconnect()
-            try carryOut(agent.role.handle(.captureLost(reason: "a transaction can't be proposed")), at: index)
+            agent.handle(.captureLost(reason: "a transaction can't be proposed"))
             return false
         }
         // It may have crashed at that.

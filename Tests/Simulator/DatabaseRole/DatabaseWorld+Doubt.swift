@@ -36,32 +36,32 @@ extension DatabaseWorld {
                 isOnline: simulation.nodes[agent.index].raft != nil)
         }
         let resolution = sabotage == .waitsForACopyForever ? .awaitCopy : DoubtResolution(candidates)
-        let hasDonor = databaseAgents.contains { [.replica, .primary].contains($0.role.state.serving) }
+        let hasDonor = databaseAgents.contains { [.replica, .primary].contains($0.state.serving) }
         for (agent, candidate) in zip(databaseAgents, candidates) where candidate.isOnline && candidate.doubt != nil {
             switch resolution {
             case .awaitCopy where hasDonor, .restoreBackup where simulation.isHealing:
-                try carryOut(agent.role.handle(.rebuild(reason: "it needs a copy")), at: agent.index)
+                agent.handle(.rebuild(reason: "it needs a copy"))
             case .trust(candidate.number):
                 counts.trustedDatabases += 1
                 if candidates.count > 1 { try checkTrustworthy(agent) }
-                try trust(agent)
+                trust(agent)
             // An administrator follows the advice.
-            case .ask(candidate.number) where simulation.isHealing: try trust(agent)
+            case .ask(candidate.number) where simulation.isHealing: trust(agent)
             case .awaitCopy, .trust, .ask, .restoreBackup: break
             }
         }
     }
 
     private func doubt(of agent: DatabaseAgent) -> Doubt? {
-        switch agent.role.state {
+        switch agent.state {
         case .diverged, .needsProvision: agent.doubt
         default: nil
         }
     }
 
-    private func trust(_ agent: DatabaseAgent) throws {
+    private func trust(_ agent: DatabaseAgent) {
         agent.isTrusted = true
-        try carryOut(agent.role.handle(.trusted), at: agent.index)
+        agent.handle(.trusted)
     }
 
     /// No confirmed write may depend on a guess.

@@ -1,7 +1,10 @@
 import ClusterCore
+import Platform
+import Reconciler
 
-/// A database beside every agent that has one, with clients, an agent's capture and relay, and its ``DatabaseRole``; checks the design's
-/// invariants I1 to I10 as they go.
+/// Adds model databases to a ``Simulation``, with their clients, capture and relay. The production ``RoleReconciler``
+/// and ``DatabaseRole`` drive each of them. Checks the invariants I1 to I10, I13 and I14.
+@NodeLoop
 final class DatabaseWorld {
     struct Counts {
         var writes = 0
@@ -20,6 +23,7 @@ final class DatabaseWorld {
     }
 
     unowned let simulation: Simulation
+    let scheduler = ActionScheduler()
     let sabotage: DatabaseSabotage?
     var agents: [DatabaseAgent]
     var counts = Counts()
@@ -132,18 +136,15 @@ final class DatabaseWorld {
     func agentStarted(_ index: Int) throws {
         guard hasDatabase(index) else { return }
         let agent = agents[index]
-        agent.startAgent()
-        if let now = leadership(index) {
-            agent.leadership = now
-            try carryOut(agent.role.handle(.leadership(now)), at: index)
-        }
+        agent.start(in: self)
         try simulation.handle(.mayLead(false), at: index)
-        try carryOut(agent.role.begin(), at: index)
+        agent.backend?.reconciler.start()
     }
 
     /// The agent's process ends; its server outlives it, unless the whole host went down.
     func agentCrashed(_ index: Int) {
         let agent = agents[index]
+        agent.backend?.crash()
         agent.disconnect()
         agent.database.isFollowing = false
         if chance.below(2) == 0 { crashDatabase(index) }
@@ -154,15 +155,12 @@ final class DatabaseWorld {
         agents[index].disconnect()
     }
 
-    /// After whatever its Raft took in: the database role hears of leadership, the capture and the relay of commits.
-    func raftMoved(_ index: Int) throws {
-        guard hasDatabase(index), let now = leadership(index) else { return }
+    /// After each Raft event: passes leadership to the reconciler, and the commit index to the capture and the relay.
+    func raftAdvanced(_ index: Int) throws {
         let agent = agents[index]
-        if now != agent.leadership {
-            if agent.leadership?.leads == true, !now.leads { detach(index) }
-            agent.leadership = now
-            try carryOut(agent.role.handle(.leadership(now)), at: index)
-        }
+        guard let reconciler = agent.backend?.reconciler, let view = leadership(index) else { return }
+        if reconciler.machine.leadership.isLeader, !view.isLeader { detach(index) }
+        reconciler.leadershipChanged(to: view)
         acknowledgeCommitted(index)
         if agent.database.isFollowing {
             later(.apply(process: agent.database.process), at: index, within: 3 * millisecond)
@@ -170,28 +168,20 @@ final class DatabaseWorld {
         try checkServing(index)
     }
 
-    /// As the runtime puts it.
     private func leadership(_ index: Int) -> LeadershipView? {
         guard let raft = simulation.nodes[index].raft else { return nil }
-        if raft.role == .leader, let noOp = raft.termStart {
-            return .leader(term: raft.term, noOp: noOp, settled: raft.noOpCommitted && raft.transferTarget == nil)
-        }
-        guard raft.leader != nil else { return .unknown(term: raft.term) }
-        let isSettled =
-            sabotage == .comparesTooSoon ? raft.log.term(at: raft.committed) == raft.term : raft.isSettled
-        return .follower(term: raft.term, settled: isSettled)
+        let view = raft.leadershipView()
+        guard sabotage == .comparesTooSoon, case .follower(let term, _) = view else { return view }
+        return .follower(term: term, settled: raft.log.term(at: raft.committed) == term)
     }
 
-    func happens(_ event: SimulatedDatabaseEvent, at index: Int) throws {
+    func handle(_ event: SimulatedDatabaseEvent, at index: Int) throws {
         let agent = agents[index]
         let life = simulation.nodes[index].life
         switch event {
-        case .act(let order, life, let process): try act(order, process: process, at: index)
-        case .act(let order, _, let process): try actLate(order, process: process, at: index)
-        case .finish(let order, life, let outcome):
-            guard simulation.nodes[index].raft != nil else { return }
-            try carryOut(agent.role.handle(.finished(order.id, outcome)), at: index)
-        case .finish: break
+        case .act(let pending, let process): try act(pending, process: process, at: index)
+        case .finish(let pending, .failed(let reason)): pending.fail(reason)
+        case .finish(let pending, let outcome): pending.finish(outcome)
         case .clients: try write(index)
         case .capture(life, let connection): try capture(index, connection)
         case .capture: break
@@ -200,11 +190,11 @@ final class DatabaseWorld {
         case .apply(let process): try apply(index, process: process)
         case .serverLost(life, let process):
             guard agent.database.process == process, simulation.nodes[index].raft != nil else { return }
-            try carryOut(agent.role.handle(.serverLost(reason: "the process ended")), at: index)
-        case .look(life, let process):
+            agent.handle(.serverLost(reason: "the process ended"))
+        case .probe(life, let process):
             guard agent.database.process == process, simulation.nodes[index].raft != nil else { return }
-            try look(index)
-        case .serverLost, .look: break
+            probe(index)
+        case .serverLost, .probe: break
         }
     }
 }

@@ -2,10 +2,10 @@ import ClusterCore
 
 /// What happens at a node beside its Raft.
 enum SimulatedDatabaseEvent {
-    /// The order's statement reaches the server.
-    case act(RoleOrder<DatabaseAction>, life: Int, process: Int)
-    /// Its outcome reaches the database role.
-    case finish(RoleOrder<DatabaseAction>, life: Int, DatabaseOutcome)
+    /// An action's statement reaches the server.
+    case act(PendingAction<DatabaseRole>, process: Int)
+    /// An action returns its outcome to the reconciler.
+    case finish(PendingAction<DatabaseRole>, DatabaseOutcome)
     /// Clients write.
     case clients
     /// The capture reads the binlog.
@@ -17,5 +17,5 @@ enum SimulatedDatabaseEvent {
     /// The agent hears that the process ended.
     case serverLost(life: Int, process: Int)
     /// The agent compares the server with what it must be.
-    case look(life: Int, process: Int)
+    case probe(life: Int, process: Int)
 }

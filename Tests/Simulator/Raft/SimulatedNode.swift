@@ -7,7 +7,7 @@ import ReplicatedLog
 /// A node of the simulation: the agent's own ``ReplicatedLog`` while it runs, on a disk that fails and loses power.
 final class SimulatedNode {
     static let directory = "/wal"
-    private static let logger = Logger(label: "simulation") { _ in SwiftLogNoOpLogHandler() }
+    static let logger = Logger(label: "simulation") { _ in SwiftLogNoOpLogHandler() }
 
     let index: Int
     /// The member number, which changes when the node rejoins without its log.

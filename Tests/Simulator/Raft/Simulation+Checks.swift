@@ -47,7 +47,7 @@ extension Simulation {
             guard batch.end.lsn <= lsn else { break }
             if try ledger.committed(batch, by: index) {
                 counts.commits += 1
-                try databases?.committed(batch.id)
+                try withDatabases { try $0.committed(batch.id) }
                 try checkDurability(batch.end, at: index)
             }
             node.checked = batch.end.lsn

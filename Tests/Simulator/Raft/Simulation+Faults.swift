@@ -6,7 +6,7 @@ import ReplicatedLog
 extension Simulation {
     func fault() throws {
         if isHealing { return }
-        try databases?.fault()
+        try withDatabases { try $0.fault() }
         queue.add(.fault, at: time + 1 + chance.below(2 * scenario.faultInterval))
         if scenario.hasRivals {
             for _ in 0..<2 { try handle(.campaign, at: Int(chance.below(UInt64(nodes.count)))) }
@@ -45,7 +45,7 @@ extension Simulation {
         let node = nodes[index]
         node.end(losesPower: chance.below(2) == 0, seed: chance.next())
         do { try sabotageDisk(node) } catch { preconditionFailure("the sabotage itself has failed: \(error)") }
-        databases?.agentCrashed(index)
+        withDatabases { $0.agentCrashed(index) }
         tellEnd(of: node)
         let longest = [5, 200, 200, 3_000][scenario.hasRivals ? 0 : Int(chance.below(4))] * millisecond
         queue.add(.restart(index, life: node.life), at: time + chance.below(longest))

@@ -64,7 +64,7 @@ extension Simulation {
             throw Violation("node \(index) believes its log ends at \(replica.raft.last), not \(replica.entries.last)")
         }
         try confirm(index)
-        try databases?.raftMoved(index)
+        try withDatabases { try $0.raftAdvanced(index) }
     }
 
     /// Records the node's current log, and adds new batches to the ledger.
@@ -92,7 +92,8 @@ extension Simulation {
             }
         } else {
             id = try ledger.make(batch, after: node.log.end)
-            databases?.logged(proposed, in: id, after: node.log.batches.last?.id)
+            let previous = node.log.batches.last?.id
+            withDatabases { [proposed] in $0.logged(proposed, in: id, after: previous) }
         }
         node.log.append(
             SimulatedBatch(end: LogPosition(lsn: batch.last, term: batch.term), first: batch.first, id: id))

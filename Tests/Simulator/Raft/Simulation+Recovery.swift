@@ -3,7 +3,7 @@ import ClusterCore
 /// Checks that the cluster recovers once the faults stop.
 extension Simulation {
     /// Heals everything; then one leader has to be found, new entries be committed, and every member hold them.
-    func recover() throws {
+    func recover(isolation: isolated (any Actor)? = #isolation) async throws {
         isHealing = true
         network.heal()
         network.conditions = SimulatedNetwork.Conditions()
@@ -17,13 +17,13 @@ extension Simulation {
         let deadline = time + 30_000 * millisecond
         while time < deadline {
             let pause = time + 50 * millisecond
-            while time < pause { try step() }
-            if isRecovered(goal) { return try databases?.checkChanges() ?? () }
+            try await advance(until: { time >= pause })
+            if isRecovered(goal) { return try withDatabases { try $0.checkChanges() } ?? () }
             provisionAgain()
-            try databases?.heal()
+            try withDatabases { try $0.heal() }
         }
-        let story = nodes.map(describe).joined(separator: "; ") + "; " + (databases?.story ?? "")
-        throw Violation("liveness: no recovery within 30 s: \(story)")
+        let summary = nodes.map(describe).joined(separator: "; ") + "; " + (withDatabases { $0.summary } ?? "")
+        throw Violation("liveness: no recovery within 30 s: \(summary)")
     }
 
     /// A node may have crashed before its provisioning completed.
@@ -38,11 +38,9 @@ extension Simulation {
         guard let leader = leaders.compactMap({ nodes[$0].raft }).max(by: { $0.term < $1.term }), leader.noOpCommitted,
             leader.committed >= goal, !leader.isCaretaker
         else { return false }
-        if let databases {
-            // First new writes, then quiet.
-            databases.hasClients = false
-            guard databases.isRecovered else { return false }
-        }
+        // New writes were committed. Without further ones, the databases must converge.
+        withDatabases { $0.hasClients = false }
+        guard withDatabases({ $0.isRecovered }) ?? true else { return false }
         guard nodes.allSatisfy({ $0.joiningWith == nil }) else { return false }
         return leader.membership.members.allSatisfy { member in
             guard let raft = node(member.number)?.raft else { return false }

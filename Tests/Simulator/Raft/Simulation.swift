@@ -1,4 +1,5 @@
 import ClusterCore
+import Platform
 import ReplicatedLog
 
 /// A whole cluster in one thread and one seed: nodes, network, disks, clocks, faults, and checks after every step.
@@ -91,15 +92,30 @@ final class Simulation {
     }
 
     /// Runs the scenario's steps with faults, heals everything, and sees that the cluster recovers.
-    func run() throws {
+    func run(isolation: isolated (any Actor)? = #isolation) async throws {
         try bootstrap()
         if databases == nil { queue.add(.propose, at: time + scenario.proposalInterval) }
         queue.add(.fault, at: time + scenario.faultInterval)
-        while counts.steps < scenario.steps { try step() }
-        try recover()
+        try await advance(until: { counts.steps >= scenario.steps })
+        try await recover()
     }
 
-    func step() throws {
+    func advance(until isDone: () -> Bool, isolation: isolated (any Actor)? = #isolation) async throws {
+        while true {
+            try await databases?.scheduler.endStep()
+            if isDone() { return }
+            try step()
+        }
+    }
+
+    /// Runs `body` if the scenario has databases. Such a simulation runs on ``NodeLoop``, as their reconcilers do.
+    @discardableResult
+    func withDatabases<T: Sendable>(_ body: @NodeLoop (DatabaseWorld) throws -> T) rethrows -> T? {
+        guard let databases else { return nil }
+        return try NodeLoop.assumeIsolated { try body(databases) }
+    }
+
+    private func step() throws {
         guard let (time, event) = queue.next() else { throw Violation("nothing will ever happen again") }
         self.time = time
         switch event {
@@ -122,7 +138,7 @@ final class Simulation {
             if isUp(index, life) { try handle(.processEnded(peer), at: index) }
         case .propose: try propose()
         case .fault: try fault()
-        case .database(let index, let event): try databases?.happens(event, at: index)
+        case .database(let index, let event): try withDatabases { try $0.handle(event, at: index) }
         }
     }
 
@@ -164,7 +180,7 @@ final class Simulation {
         try node.open(time)
         node.replica?.onFailure = { [unowned self, life = node.life] _ in diskFailed(index, life) }
         queue.add(.timer(index, life: node.life), at: time + 1)
-        try databases?.agentStarted(index)
+        try withDatabases { try $0.agentStarted(index) }
     }
 
     private func timer(_ index: Int, _ life: Int) throws {

@@ -1,9 +1,15 @@
 import ClusterCore
 
-/// What the agents' orders do, at the moment at which they are done.
-extension BridgeWorld {
-    func begin(_ order: RoleOrder<BridgeAction>, at index: Int) {
-        switch order.action {
+/// The backend of the simulated reconcilers: performs their actions on the model sites.
+extension BridgeWorld: BackendModel {
+    typealias Machine = Bridge
+
+    static func failure(_ reason: String) -> BridgeOutcome { .failed(reason: reason) }
+    func report(_ notice: BridgeNotice, at index: Int) {}
+
+    func begin(_ pending: PendingAction<Bridge>, at index: Int) {
+        if let old = exchange(&agents[index].pending, with: pending) { superseded(old, at: index) }
+        switch pending.action {
         case .clearChannels: if sabotage != .keepsGrant { agents[index].validGrant = nil }
         case .startChannel:
             grants += 1
@@ -15,22 +21,23 @@ extension BridgeWorld {
     }
 
     /// A statement that was sent may be carried out although nobody waits for it any more.
-    func superseded(_ order: RoleOrder<BridgeAction>, at index: Int) {
-        guard case .startChannel(let id) = order.action, often(500) else { return }
+    private func superseded(_ pending: PendingAction<Bridge>, at index: Int) {
+        pending.abort()
+        guard case .startChannel(let id) = pending.action, often(500) else { return }
         startChannel(id.index, grant: agents[index].pendingGrant, at: index)
     }
 
-    func finishOrder(at index: Int) throws {
-        guard agents[index].isRunning, let order = agents[index].order else { return }
+    func finishAction(at index: Int) throws {
+        guard agents[index].isRunning, let pending = agents[index].pending else { return }
         let outcome: BridgeOutcome?
         if often(30) {
-            outcome = .failed(reason: "drawn")
+            outcome = .failed(reason: "injected fault")
         } else {
-            outcome = try perform(order.action, at: index)
+            outcome = try perform(pending.action, at: index)
         }
         guard let outcome else { return }
-        agents[index].order = nil
-        try handle(.finished(order.id, outcome), at: index)
+        agents[index].pending = nil
+        if case .failed(let reason) = outcome { pending.fail(reason) } else { pending.finish(outcome) }
     }
 
     /// - Returns: nil when it goes on.

@@ -1,25 +1,47 @@
 import ClusterCore
 
-/// Carrying out what the database role orders, as the agent's driver does.
-extension DatabaseWorld {
-    func carryOut(_ effects: DatabaseEffects, at index: Int) throws {
-        let agent = agents[index]
-        for note in effects.notes { count(note) }
-        if let order = effects.order { begin(order, at: index) }
-        if let allowed = effects.mayLead { try simulation.handle(.mayLead(allowed), at: index) }
-        if effects.resign != nil { try simulation.handle(.transferLeadership(to: nil), at: index) }
-        if let handOver = effects.handOver {
-            counts.handOvers += 1
-            try simulation.handle(.transferLeadership(to: handOver.target), at: index)
+/// The backend of the simulated reconcilers: performs their actions on the model databases.
+extension DatabaseWorld: BackendModel {
+    typealias Machine = DatabaseRole
+
+    // MARK: Leadership
+
+    func setMayLead(_ mayLead: Bool, at index: Int) throws { try simulation.handle(.mayLead(mayLead), at: index) }
+    func resign(at index: Int) throws { try transferLeadership(to: nil, at: index) }
+
+    func handOver(to target: NodeNumber?, at index: Int) throws {
+        counts.handOvers += 1
+        try transferLeadership(to: target, at: index)
+    }
+
+    private func transferLeadership(to target: NodeNumber?, at index: Int) throws {
+        guard let successor = simulation.nodes[index].raft.map({ Succession($0, reports: reports).voter }) else {
+            return
         }
-        if case .diverged(let reason) = agent.role.state, !agent.isTainted,
+        try simulation.handle(.transferLeadership(to: target ?? successor), at: index)
+    }
+
+    /// What the members report about their databases. A crashed agent's last state stays visible.
+    private var reports: [NodeNumber: Succession.DatabaseReport] {
+        simulation.places.mapValues { index in
+            Succession.DatabaseReport(
+                database: agents[index].state.serving,
+                applied: find(sequence: agents[index].database.committed, in: index)?.lsn ?? .zero,
+                isRecent: simulation.nodes[index].replica != nil, lagSeconds: nil)
+        }
+    }
+
+    // MARK: Actions
+
+    static func failure(_ reason: String) -> DatabaseOutcome { .failed(reason: reason) }
+
+    func report(_ note: DatabaseNotice, at index: Int) throws {
+        let agent = agents[index]
+        if case .diverged(let reason) = agent.state, !agent.isTainted,
             agent.database.unremovable.allSatisfy(isCommitted)
         {
             throw Violation("I6: database \(index + 1) counts as diverged without having been tampered with: \(reason)")
         }
-    }
-
-    private func count(_ note: DatabaseNotice) {
         switch note.kind {
         case .promoted: counts.promotions += 1
         case .fenced: counts.fences += 1
@@ -33,60 +55,58 @@ extension DatabaseWorld {
         }
     }
 
-    private func begin(_ order: RoleOrder<DatabaseAction>, at index: Int) {
-        simulation.trace?.note(simulation.time, index, "  order \(order.action)")
-        if [.kill, .shutDown, .rebuild].contains(order.action) { detach(index) }
-        let node = simulation.nodes[index]
-        let longest: UInt64 = order.action == .pause ? 100 : order.action == .start ? 80 : 10
+    func begin(_ pending: PendingAction<DatabaseRole>, at index: Int) {
+        simulation.trace?.note(simulation.time, index, "  order \(pending.action)")
+        if [.kill, .shutDown, .rebuild].contains(pending.action) { detach(index) }
+        let longest: UInt64 = pending.action == .pause ? 100 : pending.action == .start ? 80 : 10
         later(
-            .act(order, life: node.life, process: agents[index].database.process), at: index,
+            .act(pending, process: agents[index].database.process), at: index,
             within: longest * millisecond)
     }
 
-    private func finish(_ order: RoleOrder<DatabaseAction>, _ outcome: DatabaseOutcome, at index: Int) {
-        simulation.trace?.note(simulation.time, index, "  done \(order.action): \(outcome)")
-        later(.finish(order, life: simulation.nodes[index].life, outcome), at: index, within: 3 * millisecond)
+    private func finish(_ pending: PendingAction<DatabaseRole>, _ outcome: DatabaseOutcome, at index: Int) {
+        simulation.trace?.note(simulation.time, index, "  done \(pending.action): \(outcome)")
+        later(.finish(pending, outcome), at: index, within: 3 * millisecond)
     }
 
-    /// An order that was superseded, or whose agent died: its statement may have been on its way.
-    func actLate(_ order: RoleOrder<DatabaseAction>, process: Int, at index: Int) throws {
+    /// Ends an action that was superseded, or whose agent died. Its statement may already have been sent.
+    private func actLate(_ pending: PendingAction<DatabaseRole>, process: Int, at index: Int) throws {
+        pending.abort()
         guard agents[index].database.process == process, agents[index].database.isRunning, chance.below(2) == 0 else {
             return
         }
-        try statement(order.action, at: index)
+        try statement(pending.action, at: index)
     }
 
-    func act(_ order: RoleOrder<DatabaseAction>, process: Int, at index: Int) throws {
+    func act(_ pending: PendingAction<DatabaseRole>, process: Int, at index: Int) throws {
         let agent = agents[index]
-        guard simulation.nodes[index].raft != nil else { return try actLate(order, process: process, at: index) }
-        guard agent.role.isCurrent(order) else { return try actLate(order, process: process, at: index) }
-        if order.action != .kill, order.action != .pause, chance.below(100) < failuresPercent {
-            if chance.below(2) == 0 { try statement(order.action, at: index) }
-            return finish(order, .failed(reason: "so it goes"), at: index)
+        guard !pending.isCancelled else { return try actLate(pending, process: process, at: index) }
+        if pending.action != .kill, pending.action != .pause, chance.below(100) < failuresPercent {
+            if chance.below(2) == 0 { try statement(pending.action, at: index) }
+            return finish(pending, .failed(reason: "injected failure"), at: index)
         }
-        switch order.action {
-        case .start: finish(order, .started(start(index)), at: index)
+        switch pending.action {
+        case .start: finish(pending, .started(start(index)), at: index)
         case .kill:
             kill(index)
-            finish(order, .killed, at: index)
+            finish(pending, .killed, at: index)
         case .shutDown:
             try shutDown(index)
-            finish(order, .done, at: index)
+            finish(pending, .done, at: index)
         case .rebuild:
             rebuild(index)
-            finish(order, .done, at: index)
-        case .pause, .exportOrphans: finish(order, .done, at: index)
-        case .inspect: finish(order, try inspect(index), at: index)
+            finish(pending, .done, at: index)
+        case .pause, .exportOrphans: finish(pending, .done, at: index)
+        case .inspect: finish(pending, try inspect(index), at: index)
         case .awaitApplied, .settle:
-            if isReached(order.action, at: index) { return finish(order, .done, at: index) }
-            if case .awaitApplied = order.action, !agent.database.isFollowing {
-                return finish(order, .failed(reason: "the replica channel was stopped"), at: index)
+            if isReached(pending.action, at: index) { return finish(pending, .done, at: index) }
+            if case .awaitApplied = pending.action, !agent.database.isFollowing {
+                return finish(pending, .failed(reason: "the replica channel was stopped"), at: index)
             }
-            later(
-                .act(order, life: simulation.nodes[index].life, process: process), at: index, within: 10 * millisecond)
+            later(.act(pending, process: process), at: index, within: 10 * millisecond)
         case .follow, .unfollow, .holdCommits, .attachCapture, .openWrites, .closeWrites, .releaseCommits:
-            guard agent.database.isRunning else { return finish(order, .failed(reason: "no server"), at: index) }
-            finish(order, try statement(order.action, at: index) ? .done : .failed(reason: "refused"), at: index)
+            guard agent.database.isRunning else { return finish(pending, .failed(reason: "no server"), at: index) }
+            finish(pending, try statement(pending.action, at: index) ? .done : .failed(reason: "refused"), at: index)
         }
     }
 

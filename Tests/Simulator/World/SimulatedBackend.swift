@@ -1,0 +1,154 @@
+import ClusterCore
+import Platform
+import Reconciler
+
+/// A simulated world whose databases are driven by the production ``RoleReconciler``. `index` identifies a node.
+///
+/// The methods throw when an invariant is violated.
+@NodeLoop
+protocol BackendModel: AnyObject, Sendable {
+    associatedtype Machine: RoleMachine
+
+    var scheduler: ActionScheduler { get }
+
+    /// Starts an action. A later step of the simulation finishes it.
+    func begin(_ pending: PendingAction<Machine>, at index: Int)
+    func report(_ notice: Machine.Effects.Notice, at index: Int) throws
+    func setMayLead(_ mayLead: Bool, at index: Int) throws
+    func resign(at index: Int) throws
+    func handOver(to target: NodeNumber?, at index: Int) throws
+    static func failure(_ reason: String) -> Machine.Event.Outcome
+}
+
+/// One agent process: a production ``RoleReconciler``, connected to a ``BackendModel`` in place of a real backend.
+@NodeLoop
+final class SimulatedBackend<Model: BackendModel>: RoleExecutor {
+    typealias Machine = Model.Machine
+
+    let reconciler: RoleReconciler<Machine>
+    let vetoesLeadership = false
+    private unowned let model: Model
+    private let index: Int
+    /// The actions whose tasks may still be suspended.
+    private var actions: [PendingAction<Machine>] = []
+
+    init(_ machine: Machine, in model: Model, at index: Int) {
+        self.model = model
+        self.index = index
+        reconciler = RoleReconciler(
+            machine, leadership: SimulatedLeadership(model, at: index), logger: SimulatedNode.logger)
+        reconciler.executor = self
+    }
+
+    /// Ends the process abruptly, and with it all of its tasks.
+    func crash() {
+        reconciler.executor = nil
+        reconciler.cancelAction()
+        for action in exchange(&actions, with: []) { action.abort() }
+    }
+
+    func willApply(_ effects: Machine.Effects) {
+        if effects.order != nil { model.scheduler.hasRunnableTasks = true }
+    }
+
+    func perform(_ action: Machine.Effects.Action) async throws -> Machine.Event.Outcome {
+        guard reconciler.executor != nil else { throw CancellationError() }
+        let pending = PendingAction<Machine>(action, scheduler: model.scheduler)
+        actions = actions.filter(\.isSuspended) + [pending]
+        model.begin(pending, at: index)
+        return try await pending.outcome()
+    }
+
+    func failed(_ action: Machine.Effects.Action, _ error: any Error) -> Machine.Event.Outcome {
+        Model.failure("\(error)")
+    }
+
+    func report(_ notice: Machine.Effects.Notice) { model.scheduler.check { try model.report(notice, at: index) } }
+    func handOver(to target: NodeNumber?) { model.scheduler.check { try model.handOver(to: target, at: index) } }
+}
+
+@NodeLoop
+private final class SimulatedLeadership<Model: BackendModel>: LeadershipControl {
+    private unowned let model: Model
+    private let index: Int
+
+    init(_ model: Model, at index: Int) {
+        self.model = model
+        self.index = index
+    }
+
+    var mayLead = false {
+        didSet { model.scheduler.check { try model.setMayLead(mayLead, at: index) } }
+    }
+
+    func resign(_ reason: String) { model.scheduler.check { try model.resign(at: index) } }
+}
+
+/// An action whose task is suspended until the simulation provides the outcome.
+@NodeLoop
+final class PendingAction<Machine: RoleMachine> {
+    private struct Failure: Error, CustomStringConvertible {
+        let description: String
+    }
+
+    let action: Machine.Effects.Action
+    /// Whether the task was cancelled. A statement that it has sent may still reach the database.
+    private(set) var isCancelled = false
+    private let scheduler: ActionScheduler
+    private var continuation: CheckedContinuation<Machine.Event.Outcome, any Error>?
+
+    fileprivate init(_ action: Machine.Effects.Action, scheduler: ActionScheduler) {
+        self.action = action
+        self.scheduler = scheduler
+    }
+
+    func finish(_ outcome: Machine.Event.Outcome) { resume(with: .success(outcome)) }
+    /// Makes the action throw, which is how a real backend fails.
+    func fail(_ reason: String) { resume(with: .failure(Failure(description: reason))) }
+    func abort() { resume(with: .failure(CancellationError())) }
+
+    fileprivate var isSuspended: Bool { continuation != nil }
+
+    fileprivate func outcome() async throws -> Machine.Event.Outcome {
+        try await withTaskCancellationHandler {
+            try await withCheckedThrowingContinuation { continuation = $0 }
+        } onCancel: {
+            NodeLoop.assumeIsolated { isCancelled = true }
+        }
+    }
+
+    private func resume(with result: Result<Machine.Event.Outcome, any Error>) {
+        scheduler.hasRunnableTasks = true
+        continuation.take()?.resume(with: result)
+    }
+}
+
+/// Runs the reconcilers' tasks between two steps of a simulation, so that a seed replays exactly.
+///
+/// This relies on ``NodeLoop`` running jobs in FIFO order, and on the tasks never leaving it.
+@NodeLoop
+final class ActionScheduler {
+    /// Whether a task was started or resumed since the last step.
+    fileprivate var hasRunnableTasks = false
+    private var violation: (any Error)?
+    private var steps = 0
+
+    /// How often a simulation leaves the loop, which it shares with the other tests of the process.
+    private static let stepsPerTurn = 500
+
+    /// Runs a callback of the reconciler, which cannot throw. ``endStep()`` throws its error.
+    fileprivate func check(_ body: () throws -> Void) {
+        do { try body() } catch { violation = violation ?? error }
+    }
+
+    /// Returns when every task has ended or waits for a ``PendingAction``.
+    func endStep() async throws {
+        while exchange(&hasRunnableTasks, with: false) {
+            // Unlike `Task.yield()`, this stays on the loop's thread.
+            await withCheckedContinuation { continuation in NodeLoop.enqueue { continuation.resume() } }
+        }
+        if let violation { throw violation }
+        steps += 1
+        if steps.isMultiple(of: Self.stepsPerTurn) { await Task.yield() }
+    }
+}
