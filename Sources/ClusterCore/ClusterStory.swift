@@ -1,6 +1,6 @@
-/// What happened to the cluster, as its leaders tell it: who stopped answering, who leads since when, how long writes waited.
+/// The cluster's recent events, as recorded by its leaders: outages of members, changes of leader and write pauses.
 ///
-/// Members exchange the last lines with their reports, so each can tell the story, also of the time when it was away.
+/// Members exchange the latest entries in their reports, so each also knows what happened while it was offline.
 public struct ClusterStory: Sendable, Hashable, Codable {
     public struct Line: Sendable, Hashable, Codable {
         public enum Kind: String, Sendable, Hashable, Codable {
@@ -9,19 +9,19 @@ public struct ClusterStory: Sendable, Hashable, Codable {
             public var isAboutTrouble: Bool { self == .troubled || self == .well }
         }
 
-        /// Milliseconds since 1970, by the clock of the leader that tells it.
+        /// Milliseconds since 1970, by the clock of the leader that recorded the event.
         public var atMs: Int64
         public var kind: Kind
-        /// The `node.id` that it is about.
+        /// The `node.id` of the member that the event concerns.
         public var member: String
         public var text: String
     }
 
-    /// How a member was doing when the leader looked.
+    /// How long the leader has received nothing from a member.
     public struct Contact: Sendable {
         public var member: String
         public var silence: Duration
-        /// Why the line to it is down, if that is known.
+        /// Why the link to the member is down, if that is known.
         public var reason: String?
 
         public init(member: String, silence: Duration, reason: String?) {
@@ -30,24 +30,24 @@ public struct ClusterStory: Sendable, Hashable, Codable {
     }
 
     public static let linesMax = 20
-    /// A shorter silence is a restart or a full line.
+    /// How long a member may be silent before an outage is recorded. Restarts and congested links cause shorter gaps.
     public static let silenceMax = Duration.milliseconds(2_500)
 
-    /// Oldest first.
+    /// The recorded events, oldest first.
     public private(set) var lines: [Line] = []
 
     public init() {}
 
-    /// The leader compares what was told with what is.
+    /// Records the members that have stopped or resumed responding. Only the leader calls this.
     ///
-    /// - Returns: new lines.
+    /// - Returns: The new entries.
     public mutating func look(at contacts: [Contact], nowMs: Int64) -> [Line] {
         var new: [Line] = []
         for contact in contacts {
             let last = last(of: [.lost, .back], about: contact.member)
             let isLost = contact.silence > Self.silenceMax
             guard isLost != (last?.kind == .lost) else { continue }
-            // A line that stood before the last one would be told again and again.
+            // The entry must sort after the member's previous one, or every check would record it again.
             let earliest = last.map { $0.atMs + 1 } ?? .min
             if isLost {
                 let reason = contact.reason.map { " (\($0))" } ?? ""
@@ -67,11 +67,10 @@ public struct ClusterStory: Sendable, Hashable, Codable {
         return add(new)
     }
 
-    /// The same for a member that answers.
+    /// Records that a responding member has become unhealthy, or has recovered.
     ///
-    /// - Parameters:
-    ///   - trouble: Why it does not do its job, and for how long that has been so.
-    ///   - isGrave: It is told at once, because its repair may be quick.
+    /// - Parameter trouble: Why the member is unhealthy, and for how long; nil if it is healthy.
+    /// - Parameter isGrave: Records the problem immediately, because a quick repair would otherwise hide it.
     public mutating func look(
         at member: String, trouble: (text: String, lasts: Duration)?, isGrave: Bool = false, nowMs: Int64
     ) -> [Line] {
@@ -90,14 +89,13 @@ public struct ClusterStory: Sendable, Hashable, Codable {
         lines.last { $0.member == member && kinds.contains($0.kind) }
     }
 
-    /// Why writes are taken elsewhere than before, or again.
+    /// Why the previous primary stopped taking writes.
     public enum Cause: Sendable { case handover, lostMember, lostDatabase, lostSite, fullDisk }
 
-    /// A new leader's database takes writes.
+    /// Records that a leader's database has become writable.
     ///
-    /// - Parameters:
-    ///   - previous: Who took writes before, which may be the same; nil if nobody knows.
-    ///   - waited: How long nobody took writes; nil if that is not known.
+    /// - Parameter previous: The previous primary, which may be the same member; nil if unknown.
+    /// - Parameter waited: How long the cluster took no writes; nil if unknown.
     public mutating func leads(
         _ leader: String, after previous: String?, _ cause: Cause, waited: Duration?, nowMs: Int64
     ) -> [Line] {
@@ -116,12 +114,12 @@ public struct ClusterStory: Sendable, Hashable, Codable {
             + add([Line(atMs: nowMs, kind: .leads, member: leader, text: "\(leader) leads\(cause)\(pause)")])
     }
 
-    /// - Returns: what was not known here.
+    /// Merges entries into the timeline, and returns those that are new.
     public mutating func add(_ others: [Line]) -> [Line] {
         let new = others.filter { !lines.contains($0) }
         guard !new.isEmpty else { return [] }
         lines = (lines + new).sorted { ($0.atMs, $0.text) < ($1.atMs, $1.text) }
-        // What was told last of a lost member stays, or the leader would tell it again.
+        // The entry for an ongoing outage or problem is never evicted, or the leader would record it again.
         while lines.count > Self.linesMax,
             let oldest = lines.firstIndex(where: { line in
                 switch line.kind {
@@ -140,7 +138,7 @@ public struct ClusterStory: Sendable, Hashable, Codable {
 extension Duration {
     var wholeMilliseconds: Int64 { Int64((self / .milliseconds(1)).rounded()) }
 
-    /// `40 ms`, `0.6 s`, `2 m 32 s`, `3 h 5 m`
+    /// The duration for display, such as `40 ms`, `0.6 s`, `2 m 32 s` or `3 h 5 m`.
     public var inWords: String {
         let seconds = max(0, self / .seconds(1))
         if seconds < 0.1 { return "\(Int((seconds * 1_000).rounded())) ms" }

@@ -2,7 +2,7 @@
 /// batches compress better. It is a token bucket.
 public struct BatchPacer: Sendable {
     private let spacing: Duration
-    /// When the bucket is full again.
+    /// When the token bucket will be full again.
     private var idleAt = Instant.zero
 
     private static let spacingMax = Duration.milliseconds(15)
@@ -12,7 +12,7 @@ public struct BatchPacer: Sendable {
     /// - Parameter delayMax: `wal.flush_interval_ms`
     public init(delayMax: Duration) { spacing = min(delayMax, Self.spacingMax) }
 
-    /// How long a transaction that arrives now waits for others.
+    /// How long a transaction that arrives now waits for others to join its batch.
     public func delay(now: Instant) -> Duration {
         min(spacing, max(.zero, idleAt.duration(since: now) - spacing * (Self.burst - 1)))
     }

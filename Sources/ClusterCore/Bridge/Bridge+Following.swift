@@ -1,141 +1,135 @@
-/// A site that is fed: closed, compared, cleared of older channels, then one channel.
+/// The transitions of a standby site: it is made read-only, compared with the log and cleared of old replica channels.
+/// Then one channel is started.
 extension Bridge {
-    mutating func close(_ effects: inout BridgeEffects) {
-        setSite(.closed, &effects)
-        enter(.following(.closing), .close, &effects)
+    mutating func close() {
+        setSite(.closed)
+        enter(.following(.closing), .close)
     }
 
-    /// Goes on towards a channel at the best endpoint.
-    mutating func follow(_ effects: inout BridgeEffects) {
-        guard isClosed else { return close(&effects) }
-        guard let endpoint else { return rest(.following(.searching(reason: noEndpointReason))) }
+    /// Takes the next step towards a running replica channel on the best endpoint.
+    mutating func follow() {
+        guard isClosed else { return close() }
+        guard let endpoint else { return enter(.following(.searching(reason: noEndpointReason))) }
         if isCompared {
-            enter(.following(.clearing(endpoint)), .clearChannels, &effects)
+            enter(.following(.clearing(endpoint)), .clearChannels)
         } else {
-            enter(.following(.comparing(endpoint)), .compare(endpoint, through: .zero), &effects)
+            enter(.following(.comparing(endpoint)), .compare(endpoint, through: .zero))
         }
     }
 
-    mutating func finishedFollowing(_ step: FollowStep, _ outcome: BridgeOutcome, _ effects: inout BridgeEffects) {
+    mutating func finishedFollowing(_ step: FollowStep, _ outcome: BridgeOutcome) {
         switch (step, outcome) {
         case (.closing, .done):
             isClosed = true
-            follow(&effects)
-        case (.comparing(let id), .compared(let comparison)): compared(comparison, id, &effects)
-        case (.clearing(let id), .done): enter(.following(.starting(id)), .startChannel(id), &effects)
+            follow()
+        case (.comparing(let id), .compared(let comparison)): compared(comparison, id)
+        case (.clearing(let id), .done): enter(.following(.starting(id)), .startChannel(id))
         case (.starting(let id), .done):
-            rest(.following(.running(id)))
-            note(.following, "the channel is on endpoint \(id)", &effects)
-            promoteIfLeader(&effects)
+            enter(.following(.running(id)))
+            note(.following, "the channel is on endpoint \(id)")
+            promoteIfLeader()
         case (.starting, .failed(let reason)):
             isCompared = false
-            enter(.following(.searching(reason: reason)), .pause, &effects)
+            enter(.following(.searching(reason: reason)), .pause)
         case (.closing, .failed(let reason)), (.comparing, .failed(let reason)), (.clearing, .failed(let reason)):
-            enter(.following(.searching(reason: reason)), .pause, &effects)
-        case (.searching, _): follow(&effects)
-        case (.running, _): promoteIfLeader(&effects)
+            enter(.following(.searching(reason: reason)), .pause)
+        case (.searching, _): follow()
+        case (.running, _): promoteIfLeader()
         case (.closing, _), (.comparing, _), (.clearing, _), (.starting, _), (.faulted, _): break
         }
     }
 
-    private mutating func compared(
-        _ comparison: SiteComparison, _ id: EndpointID, _ effects: inout BridgeEffects
-    ) {
+    private mutating func compared(_ comparison: SiteComparison, _ id: EndpointID) {
         switch comparison {
         case .contained:
             isCompared = true
-            enter(.following(.clearing(id)), .clearChannels, &effects)
-        case .orphans(let gtids): diverge(gtids, id, &effects)
-        case .needsCopy(let reason): lacks(reason, &effects)
+            enter(.following(.clearing(id)), .clearChannels)
+        case .orphans(let gtids): diverge(gtids, id)
+        case .needsCopy(let reason): requireCopy(reason)
         }
     }
 
-    mutating func diverge(_ gtids: [GTID], _ id: EndpointID, _ effects: inout BridgeEffects) {
-        let listed = gtids.prefix(5).map(\.description).joined(separator: ", ") + (gtids.count > 5 ? ", …" : "")
-        let reason = "this cluster holds transactions that the log has not, up to \(listed)"
-        note(.diverged, reason, &effects)
-        resign(reason, &effects)
-        setSite(.closed, &effects)
-        enter(.diverged(reason: reason), isClosed ? .exportOrphans(id) : .close, &effects)
+    mutating func diverge(_ gtids: [GTID], _ id: EndpointID) {
+        let reason = "this cluster holds transactions that the log lacks, up to \(gtids.abbreviated)"
+        note(.diverged, reason)
+        resignIfLeader(reason)
+        setSite(.closed)
+        enter(.diverged(reason: reason), isClosed ? .exportOrphans(id) : .close)
     }
 
-    /// Closed first, however often it takes: what a node still took after the export would be in no file.
-    mutating func finishedDiverged(
-        _ action: BridgeAction, _ outcome: BridgeOutcome, _ effects: inout BridgeEffects
-    ) {
+    /// Retries until a diverged site is read-only, and then exports its orphans. The export would miss any later write.
+    mutating func finishedDiverged(_ action: BridgeAction, _ outcome: BridgeOutcome) {
         if case .failed(let reason) = outcome {
-            note(.diverged, "the orphans are not exported yet: \(reason)", &effects)
-            return order(.pause, &effects)
+            note(.diverged, "the orphans are not exported yet: \(reason)")
+            return order(.pause)
         }
         if case .exportOrphans = action { return }
         if action == .close { isClosed = true }
-        guard isClosed else { return order(.close, &effects) }
-        guard let endpoint else { return order(.pause, &effects) }
-        order(.exportOrphans(endpoint), &effects)
+        guard isClosed else { return order(.close) }
+        guard let endpoint else { return order(.pause) }
+        order(.exportOrphans(endpoint))
     }
 
-    /// The log itself can't go on here: whatever the administrator does, this node joins anew.
-    mutating func logDiverged(at lsn: LSN, _ effects: inout BridgeEffects) {
+    /// Fences the site because its log has diverged from the cluster's. A retry cannot fix that: the node must rejoin.
+    mutating func logDiverged(at lsn: LSN) {
         guard divergedAt == nil else { return }
         divergedAt = lsn
         let reason =
-            "another site was made the cluster by force after LSN \(lsn.previous): what this site wrote from there on is not in it"
-        note(.diverged, reason, &effects)
-        setSite(.closed, &effects)
-        enter(.diverged(reason: reason), .close, &effects)
+            "another site took over by force after LSN \(lsn.previous): it lacks this site's later writes"
+        note(.diverged, reason)
+        setSite(.closed)
+        enter(.diverged(reason: reason), .close)
     }
 
-    /// What it takes from now on would stand under the GTIDs of what it lacks, so it is closed.
-    mutating func lacks(_ reason: String, _ effects: inout BridgeEffects) {
-        note(.needsCopy, reason, &effects)
-        resign(reason, &effects)
-        setSite(.closed, &effects)
-        if isClosed { rest(.needsCopy(reason: reason)) } else { enter(.needsCopy(reason: reason), .close, &effects) }
+    /// Fences a site that needs a copy. New writes there would reuse the GTIDs of the transactions that it lacks.
+    mutating func requireCopy(_ reason: String) {
+        note(.needsCopy, reason)
+        resignIfLeader(reason)
+        setSite(.closed)
+        enter(.needsCopy(reason: reason), isClosed ? nil : .close)
     }
 
-    /// Closed, however often it takes.
-    mutating func finishedNeedsCopy(
-        _ action: BridgeAction, _ outcome: BridgeOutcome, _ effects: inout BridgeEffects
-    ) {
-        if case .failed = outcome { return order(.pause, &effects) }
-        if action == .close { isClosed = true } else { order(.close, &effects) }
+    /// Retries until every node of a site that needs a copy is read-only.
+    mutating func finishedNeedsCopy(_ action: BridgeAction, _ outcome: BridgeOutcome) {
+        if case .failed = outcome { return order(.pause) }
+        if action == .close { isClosed = true } else { order(.close) }
     }
 
-    /// Whatever it held, and wherever its log parted from the cluster's, does not count any more.
-    mutating func reload(_ reason: String, _ effects: inout BridgeEffects) {
-        if case .leader = leadership { return }
+    /// Fences the site while its data is replaced. Any divergence of its data or its log no longer matters.
+    mutating func reload(_ reason: String) {
+        if leadership.isLeader { return }
         divergedAt = nil
         isClosed = false
-        setSite(.closed, &effects)
-        enter(.needsCopy(reason: reason), .close, &effects)
+        setSite(.closed)
+        enter(.needsCopy(reason: reason), .close)
     }
 
-    mutating func channelLost(_ id: EndpointID, _ reason: String, _ effects: inout BridgeEffects) {
+    mutating func channelLost(_ id: EndpointID, _ reason: String) {
         switch state {
         case .following(.running(id)), .promoting(.applying(id), _):
-            note(.channelLost, reason, &effects)
-            follow(&effects)
+            note(.channelLost, reason)
+            follow()
         case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged, .needsCopy, .stopped: break
         }
     }
 
-    mutating func applierStopped(_ id: EndpointID, _ reason: String, _ effects: inout BridgeEffects) {
+    mutating func applierStopped(_ id: EndpointID, _ reason: String) {
         switch state {
         case .following(.running(id)), .promoting(.applying(id), _):
-            note(.applierStopped, reason, &effects)
-            resign("the applier stopped: \(reason)", &effects)
-            rest(.following(.faulted(id, reason: reason)))
+            note(.applierStopped, reason)
+            resignIfLeader("the applier stopped: \(reason)")
+            enter(.following(.faulted(id, reason: reason)))
         case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged, .needsCopy, .stopped: break
         }
     }
 
-    mutating func retry(_ effects: inout BridgeEffects) {
+    mutating func retry() {
         switch state {
         case .following(.faulted), .following(.searching), .diverged, .needsCopy:
             if divergedAt != nil { return }
             isCompared = false
             isClosed = false
-            close(&effects)
+            close()
         case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .stopped: break
         }
     }

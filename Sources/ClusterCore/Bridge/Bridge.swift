@@ -1,259 +1,228 @@
-/// Decides what a bridge's agent does with the Galera cluster beside it. A pure value: events in, effects out.
+/// The pure state machine that makes the local Galera cluster the primary or a standby site of a bridge.
 ///
-/// It keeps, together with the proofs that its orders ask for:
-///  B1. At most one replica channel feeds a cluster: none is started before ``BridgeAction/clearChannels`` has succeeded since the last.
-///  B2. No channel feeds a cluster whose site takes writes: the site is closed before, and cleared before it is opened.
-///  B3. A site is opened only by the leader of an established term, holding all that the log had committed before it.
-///  B4. A site that lost leadership is closed, and is fed only after its history was found to be contained in the log.
-///  B5. Leadership is handed over only when every node is closed and all they wrote is committed in the log, unless an administrator gave
-///      up the rest.
-///  B6. A site that lost what was captured from it takes no writes: they would stand under the GTIDs of others.
+/// A site is *closed* when all its nodes are read-only, and *open* when they are writable. Together with the checks in
+/// its actions, the machine keeps these invariants:
+/// - B1: At most one replica channel writes to a site. ``BridgeAction/clearChannels`` succeeds before each start.
+/// - B2: No channel writes to an open site. A site is closed before it replicates, and cleared before it is opened.
+/// - B3: Only the leader of an established term opens its site, which must have all that earlier terms committed.
+/// - B4: A site that lost leadership is closed, and replicates only if its history is contained in the log.
+/// - B5: A handover requires a closed site with all writes committed in the log, unless an administrator forces it.
+/// - B6: A site that lost captured transactions takes no writes, because they would reuse those GTIDs.
 ///
-/// ``SiteLease`` keeps B7: where a site can take over automatically, two sites are never writable at once.
-///
-/// One order is under way at a time, as in ``DatabaseRole``.
-public struct Bridge: RoleMachine, Sendable, Hashable {
+/// ``SiteLease`` keeps B7: with automatic failover, two sites are never writable at once.
+public struct Bridge: RoleMachine, RoleTransitions, Hashable {
     public internal(set) var state = BridgeState.waiting
     public private(set) var leadership: LeadershipView = .unknown(term: .zero)
-    /// Whether the site's nodes may take writes, as far as this agent has had a say.
+    /// Whether this agent allows the site's Galera nodes to take writes.
     public internal(set) var site = SitePolicy.untouched
     public private(set) var endpoint: EndpointID?
 
-    var noEndpointReason = "no endpoint has been looked at yet"
+    var noEndpointReason = "no endpoint has been probed yet"
     /// Whether this site's history was compared with the log since it last took writes.
     var isCompared = false
     /// Whether every node was set read-only since the site was last open, or since the agent started.
     var isClosed = false
-    /// Where the log here and the cluster's part for good; nil when they don't.
+    /// The first LSN at which the local log differs from the cluster's; nil unless it has diverged.
     public internal(set) var divergedAt: LSN?
-    private var underWay: RoleOrder<BridgeAction>?
-    private var lastOrderID: UInt64 = 0
-    private var mayLead = false
-    /// What is not in the log yet was given up, so a node that can't be reached does not keep the site here.
+    var output = RoleEffectsBuffer<BridgeAction, BridgeNoticeKind>()
+    /// Whether an administrator has abandoned the uncaptured writes, so that an unreachable node does not block the
+    /// switchover.
     public internal(set) var isAbandoned = false
-    /// For how many pauses the source has had no endpoint.
+    /// The number of consecutive pauses during which the primary site had no usable Galera node.
     var pausesWithoutEndpoint = 0
-    /// Some seconds. A cluster that only forms its primary component anew is not lost.
+    /// How many pauses a primary site without a usable node stays eligible to lead. They last some seconds, enough for
+    /// Galera to re-form its primary component.
     static let pausesWithoutEndpointMax = 40
     private var pausesWithoutLeader = 0
-    /// So many seconds may pass after the start without a known leader; then the site is fenced.
+    /// How many pauses a newly started agent waits for a leader before it fences its site.
     private static let pausesWithoutLeaderMax = 15
 
     public init() {}
 
     public mutating func begin() -> BridgeEffects {
-        var effects = BridgeEffects()
-        takeUp(&effects)
-        return effects
+        assumeRole()
+        return output.flush()
     }
 
     public mutating func handle(_ event: BridgeEvent) -> BridgeEffects {
-        var effects = BridgeEffects()
-        if state == .stopped { return effects }
+        if state == .stopped { return BridgeEffects() }
         switch event {
         case .leadership(let view):
             leadership = view
-            leadershipChanged(&effects)
-        case .endpoint(let id, let reason): endpointChanged(id, reason, &effects)
+            leadershipChanged()
+        case .endpoint(let id, let reason): endpointChanged(id, reason)
         case .finished(let id, let outcome):
-            guard let order = underWay, order.id == id else { return effects }
-            underWay = nil
-            finished(order.action, outcome, &effects)
-        case .captureLost(let reason): captureLost(reason, &effects)
-        case .channelLost(let id, let reason): channelLost(id, reason, &effects)
-        case .applierStopped(let id, let reason): applierStopped(id, reason, &effects)
-        case .stepDown(let target): stepDown(target, &effects)
-        case .abandon(let target): abandon(target, &effects)
+            guard let action = output.finish(id) else { return BridgeEffects() }
+            finished(action, outcome)
+        case .captureLost(let reason): captureLost(reason)
+        case .channelLost(let id, let reason): channelLost(id, reason)
+        case .applierStopped(let id, let reason): applierStopped(id, reason)
+        case .stepDown(let target): stepDown(target)
+        case .abandon(let target): abandon(target)
         case .handOverFailed(let reason):
             if case .draining(.handingOver(let id), let term, let target) = state {
-                reopen(id, term, target, reason, &effects)
+                reopen(id, term, target, reason)
             }
-        case .logDiverged(let lsn): logDiverged(at: lsn, &effects)
+        case .logDiverged(let lsn): logDiverged(at: lsn)
         case .logRejoined: divergedAt = nil
-        case .retry: retry(&effects)
-        case .reload(let reason): reload(reason, &effects)
-        case .stop:
-            state = .stopped
-            underWay = nil
+        case .retry: retry()
+        case .reload(let reason): reload(reason)
+        case .stop: enter(.stopped)
         }
-        reportMayLead(&effects)
-        return effects
+        output.setMayLead(mayLead)
+        return output.flush()
     }
 
-    public func isCurrent(_ order: RoleOrder<BridgeAction>) -> Bool { underWay == order }
-
-    var isIdle: Bool { underWay == nil }
-
-    // MARK: Leadership
-
-    /// From `waiting`, or from `fenced` once the site is closed: what the leadership makes of this site.
-    mutating func takeUp(_ effects: inout BridgeEffects) {
-        switch leadership {
-        case .leader(let term, let noOp, settled: true):
-            guard let endpoint else { return wait(&effects) }
-            isCompared = false
-            enter(.promoting(.comparing(endpoint), term: term), .compare(endpoint, through: noOp), &effects)
-        case .follower(_, settled: true):
-            isCompared = false
-            if isClosed { follow(&effects) } else { close(&effects) }
-        case .leader, .follower, .unknown: wait(&effects)
-        }
-    }
-
-    private mutating func wait(_ effects: inout BridgeEffects) {
-        guard isIdle else { return }
+    private mutating func finished(_ action: BridgeAction, _ outcome: BridgeOutcome) {
         switch state {
-        case .waiting: order(.pause, &effects)
-        // A node could not be closed: tried again until it can be.
-        case .fenced: if !isClosed { order(.close, &effects) }
-        case .following, .promoting, .sourcing, .draining, .diverged, .needsCopy, .stopped: break
-        }
-    }
-
-    private mutating func leadershipChanged(_ effects: inout BridgeEffects) {
-        if divergedAt != nil { return }
-        switch state {
-        case .waiting: takeUp(&effects)
-        case .fenced: if isIdle { takeUp(&effects) }
-        case .following: promoteIfLeader(&effects)
+        case .waiting: finishedWaiting()
+        case .following(let step): finishedFollowing(step, outcome)
         case .promoting(let step, let term):
-            guard !leads(term) else { return }
-            let reason = "leadership of term \(term) ended during the promotion"
-            // A leader's comparison allows writes that are not shipped yet, so it does not hold for a standby site.
-            guard case .applying = step else { return fence(reason, &effects) }
-            note(.fenced, reason, &effects)
-            follow(&effects)
-        case .sourcing(_, let term):
-            if !leads(term) { fence("leadership of term \(term) ended", &effects) }
-        case .draining(.handingOver, let term, _):
-            guard !leads(term) else { return }
-            note(
-                .drained,
-                isAbandoned
-                    ? "what the log lacked of it was given up" : "read-only, and everything it wrote is committed",
-                &effects)
-            isAbandoned = false
-            state = .fenced(reason: "leadership was handed over")
-            takeUp(&effects)
-        case .draining(_, let term, _):
-            if !leads(term) { fence("leadership of term \(term) ended", &effects) }
-        case .diverged, .needsCopy: if case .leader = leadership { resign("this site can't serve", &effects) }
+            if action == .pause { retryPromotionStep(step, term) } else { finishedPromoting(step, term, outcome) }
+        case .sourcing(let step, let term): finishedSourcing(step, term, outcome)
+        case .draining(let step, let term, let target): finishedDraining(step, term, target, outcome)
+        case .fenced:
+            if action == .close {
+                guard outcome == .done else { return order(.pause) }
+                isClosed = true
+            }
+            assumeRole()
+        case .diverged: finishedDiverged(action, outcome)
+        case .needsCopy: finishedNeedsCopy(action, outcome)
         case .stopped: break
         }
     }
 
-    func leads(_ term: Term) -> Bool {
-        if case .leader(term, _, _) = leadership { true } else { false }
+    // MARK: Leadership
+
+    /// Starts the transition to primary or standby that leadership requires, from `waiting` or `fenced`.
+    mutating func assumeRole() {
+        switch leadership {
+        case .leader(let term, let noOp, settled: true):
+            guard let endpoint else { return wait() }
+            isCompared = false
+            enter(.promoting(.comparing(endpoint), term: term), .compare(endpoint, through: noOp))
+        case .follower(_, settled: true):
+            isCompared = false
+            follow()
+        case .leader, .follower, .unknown: wait()
+        }
     }
 
-    /// What was committed before this term is applied first, over the channel. (B3)
-    mutating func promoteIfLeader(_ effects: inout BridgeEffects) {
+    private mutating func wait() {
+        guard isIdle else { return }
+        switch state {
+        case .waiting: order(.pause)
+        // Fencing is retried until every node is read-only.
+        case .fenced: if !isClosed { order(.close) }
+        case .following, .promoting, .sourcing, .draining, .diverged, .needsCopy, .stopped: break
+        }
+    }
+
+    private mutating func leadershipChanged() {
+        if divergedAt != nil { return }
+        switch state {
+        case .waiting: assumeRole()
+        case .fenced: if isIdle { assumeRole() }
+        case .following: promoteIfLeader()
+        case .promoting(let step, let term):
+            guard !leadership.isLeader(in: term) else { return }
+            let reason = "leadership of term \(term) ended during the promotion"
+            // A leader's comparison allows writes that are not shipped yet, so it does not hold for a standby site.
+            guard case .applying = step else { return fence(reason) }
+            note(.fenced, reason)
+            follow()
+        case .draining(.handingOver, let term, _):
+            guard !leadership.isLeader(in: term) else { return }
+            note(
+                .drained,
+                isAbandoned
+                    ? "its writes that are missing from the log were abandoned"
+                    : "read-only, and everything it wrote is committed")
+            isAbandoned = false
+            state = .fenced(reason: "leadership was handed over")
+            assumeRole()
+        case .sourcing(_, let term), .draining(_, let term, _):
+            if !leadership.isLeader(in: term) { fence("leadership of term \(term) ended") }
+        case .diverged, .needsCopy: resignIfLeader("this site can't serve")
+        case .stopped: break
+        }
+    }
+
+    /// Starts promoting a standby site. Its replica channel first applies what earlier terms committed. (B3)
+    mutating func promoteIfLeader() {
         guard case .leader(let term, let noOp, settled: true) = leadership, isIdle else { return }
         switch state {
         case .following(.running(let id)):
-            enter(.promoting(.applying(id), term: term), .awaitApplied(id, through: noOp), &effects)
-        case .following(.faulted(_, let reason)): resign("the applier stopped: \(reason)", &effects)
-        default: break
+            enter(.promoting(.applying(id), term: term), .awaitApplied(id, through: noOp))
+        case .following(.faulted(_, let reason)): resignIfLeader("the applier stopped: \(reason)")
+        case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged, .needsCopy, .stopped: break
         }
     }
 
     // MARK: Endpoints
 
-    private mutating func endpointChanged(_ new: EndpointID?, _ reason: String, _ effects: inout BridgeEffects) {
+    private mutating func endpointChanged(_ new: EndpointID?, _ reason: String) {
         let old = endpoint
         endpoint = new
         pausesWithoutEndpoint = 0
         if new == nil {
             noEndpointReason = reason
-            if old != nil { note(.noEndpoint, reason, &effects) }
+            if old != nil { note(.noEndpoint, reason) }
         }
         switch state {
-        case .waiting: takeUp(&effects)
-        case .fenced: if isIdle { takeUp(&effects) }
+        case .waiting: assumeRole()
+        case .fenced: if isIdle { assumeRole() }
         case .following(.closing), .following(.faulted): break
-        case .following(let step): if new == nil || step.endpoint != new { follow(&effects) }
+        case .following(let step): if new == nil || step.endpoint != new { follow() }
         case .promoting(.comparing(let id), _):
             guard id != new else { return }
-            state = .waiting
-            cancelOrder()
-            takeUp(&effects)
-        case .promoting(.applying(let id), _): if id != new { follow(&effects) }
+            enter(.waiting)
+            assumeRole()
+        case .promoting(.applying(let id), _): if id != new { follow() }
         case .promoting(.connecting(let id), let term), .promoting(.opening(let id), let term):
-            if let new, new != id { connect(new, promoting: term, &effects) }
+            if let new, new != id { connect(new, promoting: term) }
         case .sourcing(.connecting(let id), let term), .sourcing(.running(let id), let term):
-            if id != new { source(term, &effects) }
-        case .sourcing(.searching, let term): source(term, &effects)
+            if id != new { startCapture(term) }
+        case .sourcing(.searching, let term): startCapture(term)
         case .promoting(.clearing, _), .draining, .diverged, .needsCopy, .stopped: break
         }
     }
 
-    // MARK: The small parts
+    // MARK: Shared transitions
 
-    mutating func order(_ action: BridgeAction, _ effects: inout BridgeEffects) {
-        lastOrderID += 1
-        let order = RoleOrder(id: lastOrderID, action: action)
-        underWay = order
-        effects.order = order
-    }
-
-    mutating func cancelOrder() { underWay = nil }
-
-    mutating func enter(_ state: BridgeState, _ action: BridgeAction, _ effects: inout BridgeEffects) {
-        self.state = state
-        order(action, &effects)
-    }
-
-    /// Without an order; one that was under way is forgotten.
-    mutating func rest(_ state: BridgeState) {
-        self.state = state
-        underWay = nil
-    }
-
-    mutating func setSite(_ policy: SitePolicy, _ effects: inout BridgeEffects) {
+    mutating func setSite(_ policy: SitePolicy) {
         if policy == .open { isClosed = false }
         site = policy
-        effects.site = policy
+        output.effects.site = policy
     }
 
-    mutating func note(_ kind: BridgeNotice.Kind, _ reason: String, _ effects: inout BridgeEffects) {
-        effects.notes.append(BridgeNotice(kind: kind, reason: reason))
-    }
-
-    mutating func resign(_ reason: String, _ effects: inout BridgeEffects) {
-        if case .leader = leadership { effects.resign = reason }
-    }
-
-    mutating func fence(_ reason: String, _ effects: inout BridgeEffects) {
-        note(.fenced, reason, &effects)
-        setSite(.closed, &effects)
+    mutating func fence(_ reason: String) {
+        note(.fenced, reason)
+        setSite(.closed)
         isCompared = false
         isAbandoned = false
-        enter(.fenced(reason: reason), .close, &effects)
+        enter(.fenced(reason: reason), .close)
     }
 
-    /// A pause in `waiting` is over: the leadership is asked again, and after a while without a leader the site is fenced.
-    mutating func waited(_ effects: inout BridgeEffects) {
+    /// Checks leadership again after a pause in `waiting`, and fences the site if no leader appears in time.
+    private mutating func finishedWaiting() {
         if case .unknown = leadership {
             pausesWithoutLeader += 1
             if pausesWithoutLeader >= Self.pausesWithoutLeaderMax {
-                return fence("no leader was found since the agent started", &effects)
+                return fence("no leader was found since the agent started")
             }
         }
-        takeUp(&effects)
+        assumeRole()
     }
 
-    private mutating func reportMayLead(_ effects: inout BridgeEffects) {
-        let able =
-            switch state {
-            case .sourcing: endpoint != nil || pausesWithoutEndpoint < Self.pausesWithoutEndpointMax
-            case .waiting, .promoting, .draining, .fenced: endpoint != nil
-            case .following(.faulted): false
-            case .following: endpoint != nil
-            case .diverged, .needsCopy, .stopped: false
-            }
-        if able != mayLead {
-            mayLead = able
-            effects.mayLead = able
+    private var mayLead: Bool {
+        switch state {
+        case .sourcing: endpoint != nil || pausesWithoutEndpoint < Self.pausesWithoutEndpointMax
+        case .waiting, .promoting, .draining, .fenced: endpoint != nil
+        case .following(.faulted): false
+        case .following: endpoint != nil
+        case .diverged, .needsCopy, .stopped: false
         }
     }
 }

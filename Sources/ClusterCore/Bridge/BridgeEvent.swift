@@ -1,69 +1,97 @@
+/// An input to ``Bridge``.
 public enum BridgeEvent: RoleEvent, Sendable, Hashable {
     case leadership(LeadershipView)
-    /// Which endpoint is the best one now; nil when none may be used, with the reason.
+    /// The best Galera node to use has changed. If none is usable, it is nil and `reason` explains why.
     case endpoint(EndpointID?, reason: String)
     case finished(UInt64, BridgeOutcome)
-    /// The stream from the source ended.
+    /// The binlog stream from the captured Galera node has ended.
     case captureLost(reason: String)
-    /// The channel on that endpoint is gone or has stopped for a reason that a new start may mend.
+    /// The replica channel on that endpoint is missing, or has stopped with an error that a restart may fix.
     case channelLost(EndpointID, reason: String)
     /// The applier on that endpoint stopped at a transaction that it can't apply. Nothing is skipped.
     case applierStopped(EndpointID, reason: String)
-    /// A planned switchover: close, settle, then hand leadership to `target` (nil: whoever is most caught up).
+    /// A planned switchover: stop writes, drain, then transfer leadership to `target` (nil: the most caught-up site).
     case stepDown(target: NodeNumber?)
-    /// An administrator gives up what is not in the log yet: close what can be reached, then hand leadership to `target`.
+    /// A forced switchover that abandons uncaptured writes: fence the reachable nodes, then transfer leadership to
+    /// `target`.
     case abandon(target: NodeNumber?)
-    /// Leadership was not handed over after all.
+    /// The leadership transfer failed, so this node still leads.
     case handOverFailed(reason: String)
-    /// Another site was made the cluster by force, and the log here and there part at that entry: what this site's cluster holds from there on are
+    /// Another site took over by force, and the two logs differ from this LSN on. This site's later transactions are
     /// orphans.
     case logDiverged(at: LSN)
-    /// The log here goes on from where both are the same.
+    /// The diverged local log follows the cluster's again, from their last common entry.
     case logRejoined
-    /// An administrator has mended what stopped the applier, or has said that orphans are dealt with: try again.
+    /// An administrator has fixed the applier's error or resolved the orphans, so replication is tried again.
     case retry
-    /// The data of this site is being replaced by the other site's: closed until a ``retry``.
+    /// This site's data is being replaced with the other site's. It stays read-only until a ``retry``.
     case reload(reason: String)
     case stop
 }
 
-/// What the runtime has to do, in this order.
-public struct BridgeEffects: RoleEffects, Sendable, Hashable {
-    /// Whether the nodes of the site may take writes; a node that comes back is set likewise. Nil: unchanged.
-    public var site: SitePolicy?
-    /// Carry this out; it supersedes the order before it.
-    public var order: RoleOrder<BridgeAction>?
-    /// Whether Raft may make this node the leader. Nil: unchanged.
-    public var mayLead: Bool?
-    /// Give leadership up: this site can't serve.
-    public var resign: String?
-    /// Hand leadership over: the site is closed and all it wrote is in the log.
-    public var handOver: HandOver?
-    /// For the event history.
-    public var notes: [BridgeNotice] = []
+public typealias BridgeEffects = RoleEffects<BridgeAction, BridgeNoticeKind>
+public typealias BridgeNotice = RoleNotice<BridgeNoticeKind>
 
-    public init() {}
+/// What happened to the Galera site. The raw values appear in the event history.
+public enum BridgeNoticeKind: String, Sendable, Hashable {
+    case capturing, captureLost, following, channelLost, applierStopped, promoted, drained, drainFailed, fenced,
+        diverged, needsCopy, noEndpoint
 }
 
-public enum SitePolicy: String, Sendable, Hashable {
-    /// As the administrator left it: nothing is known yet.
-    case untouched
-    /// Takes writes; nodes that come back are opened.
+/// Identifies a Galera node of this site while the agent runs. The configured nodes come first, counted from 0.
+public struct EndpointID: Sendable, Hashable, Comparable, CustomStringConvertible {
+    public var index: Int
+    public init(_ index: Int) { self.index = index }
+    public var description: String { "#\(index)" }
+    public static func < (a: EndpointID, b: EndpointID) -> Bool { a.index < b.index }
+}
+
+/// An operation on the Galera site. It returns `.done` on success, unless stated otherwise.
+public enum BridgeAction: Sendable, Hashable {
+    /// Stops the capture and sets `read_only` on every node. Fails if a node of the primary component is unreachable.
+    case close
+    /// Waits for the lease, if one is required, and turns `read_only` off on every reachable node.
     case open
-    /// Takes writes, and is not captured from at the moment: nodes that come back stay as they are until it is, for the site may have
-    /// been set back.
-    case asFound
-    case closed
-
-    public var takesWrites: Bool { self == .open || self == .asFound }
+    /// Compares the site's history at this endpoint with the committed log. Returns `.compared`.
+    ///
+    /// A promotion passes a nonzero LSN, to check that the site has the log through there. If the site was the last
+    /// primary, its uncaptured writes are then not orphans, because they can still be captured.
+    case compare(EndpointID, through: LSN)
+    /// Writes the site's transactions that are missing from the log to `<data_dir>/orphans/`.
+    case exportOrphans(EndpointID)
+    /// Removes the bridge's replica channels from all nodes. Succeeds only with proof that none can still apply a
+    /// transaction.
+    case clearChannels
+    /// Starts the site's only replica channel on this endpoint, after checking its GTID position.
+    case startChannel(EndpointID)
+    /// Waits until this endpoint has applied the log through this LSN.
+    case awaitApplied(EndpointID, through: LSN)
+    /// Reads this endpoint's binlog from where the log ends, after checking that the endpoint has reached that
+    /// position.
+    ///
+    /// Returns `.compared` if the whole site has lost transactions: with `.needsCopy` if they are its own, and with
+    /// `.contained(complete: false)` if another site wrote them.
+    case startCapture(EndpointID, term: Term)
+    /// Waits until every transaction in any node's binlog is captured and committed in the log.
+    case settle
+    /// Waits before the next attempt.
+    case pause
 }
 
-/// One line of the event history.
-public struct BridgeNotice: Sendable, Hashable {
-    public enum Kind: String, Sendable, Hashable {
-        case capturing, captureLost, following, channelLost, applierStopped, promoted, drained, drainFailed, fenced,
-            diverged, needsCopy, noEndpoint
-    }
-    public var kind: Kind
-    public var reason: String
+/// The result of a ``BridgeAction``.
+public enum BridgeOutcome: Sendable, Hashable {
+    case done
+    case compared(SiteComparison)
+    case failed(reason: String)
+}
+
+/// How a site's history relates to the committed log.
+public enum SiteComparison: Sendable, Hashable {
+    /// All of the site's transactions are in the log, or can still be captured. `complete` means that the site has the
+    /// log through the requested LSN.
+    case contained(complete: Bool)
+    /// The site has transactions that are missing from the committed log and may no longer be captured.
+    case orphans([GTID])
+    /// The site lacks transactions that the log cannot supply.
+    case needsCopy(reason: String)
 }

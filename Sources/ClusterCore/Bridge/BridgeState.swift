@@ -1,24 +1,25 @@
-/// What this site is to the bridge, and how far it is on its way.
+/// The role of the local Galera site in a bridge, or its step in a change of role.
 public enum BridgeState: Sendable, Hashable {
-    /// It is not known yet who leads, or no endpoint may be used; nothing is touched.
+    /// The leader is not known yet, or no Galera node is usable. The agent leaves the site unchanged.
     case waiting
-    /// Fed by the log, or on the way there.
+    /// The site is a standby that applies the log, or is becoming one.
     case following(FollowStep)
-    /// Leads, and is on the way to being the source.
+    /// This agent leads, and its site is becoming the primary.
     case promoting(SitePromotionStep, term: Term)
-    /// Takes writes; they are captured.
+    /// The site is the primary: it takes writes, which the agent captures into the log.
     case sourcing(SourceStep, term: Term)
-    /// On the way down by plan.
+    /// The primary site is stopping writes for a switchover.
     case draining(SiteDrainStep, term: Term, target: NodeNumber?)
-    /// Being set read-only, or so and waiting, because it no longer leads and nobody is known to.
+    /// This agent no longer leads. Its site is made read-only, and waits for a leader to be known.
     case fenced(reason: String)
-    /// Holds transactions that the log has not: read-only, fed no further, exported.
+    /// The site has transactions that are missing from the log. They are exported; the site stays read-only and does
+    /// not replicate.
     case diverged(reason: String)
-    /// Lacks what the log can't give it: needs a fresh copy of the data.
+    /// The site cannot catch up from the log, and needs a fresh copy of the data.
     case needsCopy(reason: String)
     case stopped
 
-    /// The word for `/status`; the same words as those of ``DatabaseRole``.
+    /// The name of the state in `/status`.
     public var name: String { serving.rawValue }
 
     public var serving: ServingState {
@@ -37,7 +38,7 @@ public enum BridgeState: Sendable, Hashable {
         }
     }
 
-    /// Whether transactions flow, from or into the site.
+    /// Whether the site's capture or its replica channel is running.
     public var isRunning: Bool {
         switch self {
         case .following(.running), .sourcing(.running, _): true
@@ -45,7 +46,7 @@ public enum BridgeState: Sendable, Hashable {
         }
     }
 
-    /// Why it does not do its part; nil when it does, or is about to.
+    /// Why the site cannot fulfil its role; nil if it does, or is about to.
     public var trouble: String? {
         switch self {
         case .following(.faulted(_, let reason)), .following(.searching(let reason)), .fenced(let reason),
@@ -56,19 +57,19 @@ public enum BridgeState: Sendable, Hashable {
     }
 }
 
-/// The steps to a site that is fed. The first two only on the way from something else.
+/// The steps that make a site a replicating standby. The first two are skipped when only its channel is restarted.
 public enum FollowStep: Sendable, Hashable {
     /// `read_only` is switched on at every node.
     case closing
-    /// Its history is compared with the log.
+    /// The site's history is compared with the log.
     case comparing(EndpointID)
-    /// No channel of an earlier holder may be left.
+    /// Earlier replica channels are removed from all nodes.
     case clearing(EndpointID)
     case starting(EndpointID)
     case running(EndpointID)
-    /// The applier stopped at a transaction; an administrator decides.
+    /// The applier failed on a transaction, and waits for an administrator.
     case faulted(EndpointID, reason: String)
-    /// No endpoint may be used, or the last attempt failed and the next one waits.
+    /// No Galera node is usable, or the agent pauses after a failed attempt.
     case searching(reason: String)
 
     var endpoint: EndpointID? {
@@ -79,15 +80,15 @@ public enum FollowStep: Sendable, Hashable {
     }
 }
 
-/// The steps to a site that is the source.
+/// The steps that make a site the primary.
 public enum SitePromotionStep: Sendable, Hashable {
-    /// Whether it holds all that the log has committed.
+    /// The agent checks that the site has everything that the log has committed.
     case comparing(EndpointID)
-    /// What was committed before this term is applied.
+    /// The site applies the entries that earlier terms committed.
     case applying(EndpointID)
-    /// No channel may be left that writes into it.
+    /// The bridge's replica channels are removed from all nodes.
     case clearing
-    /// The capture is attached.
+    /// The binlog capture connects to this endpoint.
     case connecting(EndpointID)
     /// `read_only` is switched off.
     case opening(EndpointID)
@@ -102,10 +103,10 @@ public enum SourceStep: Sendable, Hashable {
 public enum SiteDrainStep: Sendable, Hashable {
     /// `read_only` is switched on at every node.
     case closing(EndpointID)
-    /// All that was written is captured and committed.
+    /// The site's remaining writes are captured and committed in the log.
     case settling(EndpointID)
-    /// Leadership is on its way to the other site.
+    /// Leadership is being transferred to the other site.
     case handingOver(EndpointID)
-    /// Writes are let in again, since it could not finish.
+    /// The site is made writable again, because the switchover failed.
     case reopening(EndpointID)
 }

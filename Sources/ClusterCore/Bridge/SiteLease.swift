@@ -24,31 +24,32 @@ public struct SiteLease: Sendable {
     public enum Status: Sendable, Hashable {
         /// No other site can take over automatically, so the nodes need no lease.
         case notRequired
-        /// Another site may be writable until then.
+        /// Another site holds the lease, and may be writable until it expires.
         case heldBy(NodeNumber, until: Instant)
-        /// This agent does not lead, or its record is not committed.
+        /// This agent does not lead, or its lease is uncommitted or expired.
         case missing
-        /// The nodes may be writable until then.
+        /// This site holds the lease, and its nodes may be writable until it expires.
         case held(until: Instant)
     }
 
-    /// Shorter leases would expire on every hiccup of an agent.
+    /// The shortest lease. A shorter one would expire whenever an agent stalls briefly.
     public static let durationMin = Duration.seconds(4)
     /// How long a site stays the primary while its agent restarts.
     public static let restartGrace = Duration.seconds(30)
-    /// How long a node may need after the expiry to stop its writes.
+    /// How long a Galera node may need to stop its writes after the lease has expired.
     public static let fencingTime = Duration.seconds(2)
 
     public let duration: Duration
     private var election: (term: Term, at: Instant)?
     /// When this agent first saw each member's restart announcement.
     private var restarts: [NodeNumber: (term: Term, at: Instant)] = [:]
-    /// When this agent proposed its own announcement: before any other member can have seen it.
+    /// When this agent proposed its own restart announcement, which is before any other member can have seen it.
     private var announcement: (term: Term, at: Instant)?
 
     public init(electionTimeout: Duration) { duration = max(electionTimeout, Self.durationMin) }
 
-    /// Call this regularly. Calling it late only makes this agent wait longer.
+    /// Records when elections and restart announcements are first seen. Call it regularly; a late call only makes this
+    /// agent wait longer.
     public mutating func observe(_ raft: some RaftState, now: Instant) {
         if let term = raft.leadingTerm, election?.term != term { election = (term, now) }
         for member in raft.membership.members {
@@ -91,9 +92,9 @@ public struct SiteLease: Sendable {
         }
     }
 
-    // MARK: Changes of the record
+    // MARK: Changing the lease record
 
-    /// What to propose so that this site may be writable; nil if nothing is to be proposed now.
+    /// Returns the membership to propose in order to acquire the lease; nil if no proposal is due.
     ///
     /// - Parameter mayShorten: Whether no node still has an expiry from an earlier run of this agent.
     public func claim(_ raft: some RaftState, now: Instant, mayShorten: Bool) -> Membership? {
@@ -105,14 +106,16 @@ public struct SiteLease: Sendable {
         return Self.recording(Self.isRequired(raft) ? record() : nil, in: raft)
     }
 
-    /// What to propose once every node is read-only, so that the next site need not wait.
+    /// Returns the membership that releases the lease, so that the next site need not wait. Propose it only when every
+    /// node is read-only.
     public func release(_ raft: some RaftState) -> Membership? {
         guard var own = raft.membership[raft.node], own.lease != nil else { return nil }
         own.lease = nil
         return raft.membership.setting(own)
     }
 
-    /// What to propose before a clean stop; nil if this site holds no lease.
+    /// Returns the membership that extends the lease over a clean restart of the agent; nil if this site holds no
+    /// lease.
     public mutating func announceRestart(_ raft: some RaftState, now: Instant) -> Membership? {
         guard case .held = status(raft, now: now), var own = raft.membership[raft.node] else { return nil }
         if announcement?.term != raft.term { announcement = (raft.term, now) }
@@ -122,7 +125,7 @@ public struct SiteLease: Sendable {
 
     private func record() -> LeaseRecord { LeaseRecord(durationMS: UInt64(duration / .milliseconds(1))) }
 
-    /// The membership in which only this member has a record; nil if that is the present one.
+    /// The membership in which only this member has a lease record; nil if that changes nothing.
     private static func recording(_ record: LeaseRecord?, in raft: some RaftState) -> Membership? {
         var changed = raft.membership
         for var member in changed.members {
@@ -143,7 +146,7 @@ public struct SiteLease: Sendable {
 
     private func restartEnd(_ member: Member) -> Instant? {
         guard let term = member.lease?.restartTerm else { return nil }
-        // An announcement that was not observed yet has no known end.
+        // The grace period of a restart announcement that `observe` has not seen yet has no known end.
         guard let seen = restarts[member.number], seen.term == term else { return Instant(nanoseconds: .max) }
         return seen.at + Self.allowingDrift(Self.restartGrace)
     }

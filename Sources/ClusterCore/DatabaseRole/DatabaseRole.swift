@@ -1,408 +1,369 @@
-/// Decides what the local database must be, and by which steps it gets there. A pure value: events in, effects out.
+/// The pure state machine that makes the local MariaDB server a primary or a replica, as Raft's leadership requires.
 ///
-/// It keeps the invariants I3 (the order of promotion), I4 (not writable without leadership), I5 (a server in which commits may wait
-/// is killed, never stopped politely), I6 (nothing is followed before its history is known to be contained in the log) and
-/// I8 (writable only with everything that the log has committed).
-///
-/// One order is under way at a time. A newer order supersedes it: the runtime drops the old one's work, and its outcome, should it
-/// still come, is ignored by its id.
-public struct DatabaseRole: RoleMachine, Sendable, Hashable {
-    public private(set) var state: DatabaseState
+/// It keeps these invariants:
+/// - I3: The steps of a promotion happen in a fixed order.
+/// - I4: The server is not writable without leadership.
+/// - I5: A server in which commits may be waiting is killed, never shut down cleanly.
+/// - I6: The server replicates only after its history is known to be contained in the log.
+/// - I8: The server becomes writable only with everything that the log has committed.
+public struct DatabaseRole: RoleMachine, RoleTransitions, Hashable {
+    public internal(set) var state: DatabaseState
     public private(set) var leadership: LeadershipView = .unknown(term: .zero)
 
-    private var underWay: RoleOrder<DatabaseAction>?
-    private var lastOrderID: UInt64 = 0
-    private var mayLead = false
+    var output = RoleEffectsBuffer<DatabaseAction, DatabaseNoticeKind>()
     /// How often an adopted primary has waited for leadership to be known.
     private var adoptedWaits = 0
-    /// Then it is fenced: nothing commits in it, but its reads grow older and older. (I4)
+    /// After this many pauses an adopted primary is fenced. It commits nothing, but its reads grow stale. (I4)
     private static let adoptedWaitsMax = 10
-    /// Why a primary that is being drained is then restarted. Nil for a switchover.
+    /// The reason for restarting the primary after the current drain; nil if the drain is for a switchover.
     private var restartWhenDrained: String?
 
-    /// The last order, once it has finished; nil while one is in flight. If this is the same before and after a probe, the agent did not
-    /// change the server during that probe.
-    public var finishedOrderID: UInt64? { underWay == nil ? lastOrderID : nil }
+    /// The id of the last order; nil while one is in flight. If it is the same before and after a probe, the agent did
+    /// not change the server during that probe.
+    public var finishedOrderID: UInt64? { isIdle ? output.lastOrderID : nil }
 
-    /// A node whose database has not been looked at yet. ``begin()`` gives the first order.
     public init() { state = .starting }
 
-    /// The first order: start the server, or adopt it.
+    /// Returns the first order, which starts or adopts the server.
     public mutating func begin() -> DatabaseEffects {
-        var effects = DatabaseEffects()
-        enter(.starting, .start, &effects)
-        return effects
+        enter(.starting, .start)
+        return output.flush()
     }
 
     public mutating func handle(_ event: DatabaseEvent) -> DatabaseEffects {
-        var effects = DatabaseEffects()
-        if state == .stopped { return effects }
+        if state == .stopped { return DatabaseEffects() }
         switch event {
         case .leadership(let leadership):
             self.leadership = leadership
-            leadershipChanged(&effects)
+            leadershipChanged()
         case .finished(let id, let outcome):
-            guard let order = underWay, order.id == id else { return effects }
-            underWay = nil
-            finished(order.action, outcome, &effects)
-        case .serverLost(let reason): serverLost(reason, &effects)
-        case .captureLost(let reason): captureLost(reason, &effects)
-        case .replicaStopped(let reason): replicaStopped(reason, &effects)
-        case .guaranteeBroken(let reason): note(.guaranteeBroken, reason, &effects)
-        case .deviated(let reason): deviated(reason, &effects)
-        case .logDiverged(let reason): logDiverged(reason, &effects)
-        case .foundInLog: if state == .recovering, underWay == nil { order(.inspect, &effects) }
-        case .trusted: trusted(&effects)
-        case .rebuild(let reason): rebuild(reason, &effects)
-        case .restart(let reason): restart(reason, &effects)
-        case .stepDown(let target): stepDown(target, &effects)
-        case .stop:
-            state = .stopped
-            underWay = nil
+            guard let action = output.finish(id) else { return DatabaseEffects() }
+            finished(action, outcome)
+        case .serverLost(let reason): serverLost(reason)
+        case .captureLost(let reason): captureLost(reason)
+        case .replicaStopped(let reason): replicaStopped(reason)
+        case .guaranteeBroken(let reason): note(.guaranteeBroken, reason)
+        case .deviated(let reason): deviated(reason)
+        case .logDiverged(let reason): logDiverged(reason)
+        case .foundInLog: if state == .recovering, isIdle { order(.inspect) }
+        case .trusted: trusted()
+        case .rebuild(let reason): rebuild(reason)
+        case .restart(let reason): restart(reason)
+        case .stepDown(let target): stepDown(target)
+        case .stop: enter(.stopped)
         }
-        if state.mayLead != mayLead {
-            mayLead = state.mayLead
-            effects.mayLead = mayLead
-        }
-        return effects
+        output.setMayLead(state.mayLead)
+        return output.flush()
     }
-
-    /// Whether `order` is the one whose outcome is awaited. The runtime asks before each irreversible act.
-    public func isCurrent(_ order: RoleOrder<DatabaseAction>) -> Bool { underWay == order }
 
     // MARK: Leadership
 
-    private mutating func leadershipChanged(_ effects: inout DatabaseEffects) {
+    private mutating func leadershipChanged() {
         switch state {
         case .recovering:
-            if underWay == nil, leadership.isSettled { order(.inspect, &effects) }
+            if isIdle, leadership.isSettled { order(.inspect) }
         case .adopted:
             switch leadership {
             case .unknown: break
-            case .follower: fence("another node leads term \(leadership.term)", &effects)
+            case .follower: fence("another node leads term \(leadership.term)")
             case .leader(let term, _, let settled):
-                if settled { enter(.promoting(.holding, term: term), .holdCommits, &effects) }
+                if settled { enter(.promoting(.holding, term: term), .holdCommits) }
             }
         case .replica:
-            promoteIfLeader(&effects)
-        case .promoting(.applying, let term) where !leadership.isOwn(in: term):
-            // Nothing has changed yet. Starting the replica channel anew would wait for the statement that it is applying.
-            note(.promotionFailed, "leadership of term \(term) ended during the promotion", &effects)
-            (state, underWay) = (.replica, nil)
-            promoteIfLeader(&effects)
+            promoteIfLeader()
+        case .promoting(.applying, let term) where !leadership.isLeader(in: term):
+            // The server is still a replica, so its channel keeps running. A restart of the channel would wait for the
+            // statement being applied.
+            note(.promotionFailed, "leadership of term \(term) ended during the promotion")
+            enter(.replica)
+            promoteIfLeader()
         case .promoting(let step, let term):
-            if !leadership.isOwn(in: term) {
-                abandonPromotion(step, "leadership of term \(term) ended during the promotion", &effects)
+            if !leadership.isLeader(in: term) {
+                abandonPromotion(step, "leadership of term \(term) ended during the promotion")
             }
         case .primary(let term), .draining(_, let term, _):
-            if !leadership.isOwn(in: term) { fence("leadership of term \(term) ended", &effects) }
+            if !leadership.isLeader(in: term) { fence("leadership of term \(term) ended") }
         case .down, .starting, .restarting, .fencing, .diverged, .needsProvision, .rebuilding, .stopped:
             break
         }
     }
 
-    /// Everything before the no-op is applied next, once the no-op is committed. (I3, first condition)
-    private mutating func promoteIfLeader(_ effects: inout DatabaseEffects) {
-        guard case .leader(let term, let noOp, settled: true) = leadership, underWay == nil else { return }
-        enter(.promoting(.applying, term: term), .awaitApplied(through: noOp), &effects)
+    /// Starts the promotion once this term's no-op is committed. Its first step applies all earlier entries. (I3)
+    private mutating func promoteIfLeader() {
+        guard case .leader(let term, let noOp, settled: true) = leadership, isIdle else { return }
+        enter(.promoting(.applying, term: term), .awaitApplied(through: noOp))
     }
 
-    /// Before commits could wait the server goes on following, if its history allows that; after that it is fenced.
-    private mutating func abandonPromotion(_ step: PromotionStep, _ reason: String, _ effects: inout DatabaseEffects) {
-        note(.promotionFailed, reason, &effects)
+    /// Aborts a promotion. The server is fenced if semi-sync may be on; otherwise it is inspected to become a replica
+    /// again.
+    private mutating func abandonPromotion(_ step: PromotionStep, _ reason: String) {
+        note(.promotionFailed, reason)
         switch step {
-        case .applying, .unfollowing: compare(&effects)
-        case .holding, .attaching, .opening: fence(reason, &effects)
+        case .applying, .unfollowing: compare()
+        case .holding, .attaching, .opening: fence(reason)
         }
     }
 
     // MARK: Outcomes
 
-    private mutating func finished(
-        _ action: DatabaseAction, _ outcome: DatabaseOutcome, _ effects: inout DatabaseEffects
-    ) {
+    private mutating func finished(_ action: DatabaseAction, _ outcome: DatabaseOutcome) {
         switch (state, outcome) {
-        case (.starting, .started(let start)): started(start, &effects)
-        case (.starting, .failed(let reason)): goDown(reason, &effects)
-        case (.down, _): enter(.starting, .start, &effects)
-        case (.restarting, .failed(let reason)): fence("it could not be stopped in order: \(reason)", &effects)
-        case (.restarting, _): enter(.starting, .start, &effects)
-        case (.fencing, .killed): enter(.starting, .start, &effects)
-        case (.fencing(let why), .failed(let reason)):
-            state = .fencing(reason: why)
-            note(.fenced, "the kill failed and is tried again: \(reason)", &effects)
-            order(action == .kill ? .pause : .kill, &effects)
-        case (.fencing, _): order(.kill, &effects)
-        case (.recovering, .inspected(let inspection)): inspected(inspection, &effects)
-        case (.recovering, .failed): order(.pause, &effects)
-        case (.recovering, _): if leadership.isSettled { order(.inspect, &effects) }
-        case (.replica, .failed(let reason)): replicaStopped(reason, &effects)
-        case (.replica, _): promoteIfLeader(&effects)
+        case (.starting, .started(let start)): started(start)
+        case (.starting, .failed(let reason)): startFailed(reason)
+        case (.down, _): enter(.starting, .start)
+        case (.restarting, .failed(let reason)): fence("it could not be shut down cleanly: \(reason)")
+        case (.restarting, _): enter(.starting, .start)
+        case (.fencing, .killed): enter(.starting, .start)
+        case (.fencing, .failed(let reason)):
+            note(.fenced, "the kill failed and is tried again: \(reason)")
+            order(action == .kill ? .pause : .kill)
+        case (.fencing, _): order(.kill)
+        case (.recovering, .inspected(let inspection)): inspected(inspection)
+        case (.recovering, .failed): order(.pause)
+        case (.recovering, _): if leadership.isSettled { order(.inspect) }
+        case (.replica, .failed(let reason)): replicaStopped(reason)
+        case (.replica, _): promoteIfLeader()
         case (.promoting(let step, let term), .failed(let reason)):
-            abandonPromotion(step, reason, &effects)
-            effects.resign = "the database can't be promoted in term \(term): \(reason)"
-        case (.promoting(let step, let term), _): promoted(step, term, &effects)
+            abandonPromotion(step, reason)
+            output.effects.resign = "the database can't be promoted in term \(term): \(reason)"
+        case (.promoting(let step, let term), _): finishedPromoting(step, term)
         case (.draining(let step, let term, let target), _):
-            drained(step, term, target, outcome, &effects)
+            finishedDraining(step, term, target, outcome)
         case (.adopted, _):
             adoptedWaits += 1
             if adoptedWaits < Self.adoptedWaitsMax {
-                order(.pause, &effects)
+                order(.pause)
             } else {
-                fence("no leader was found while commits waited in it", &effects)
+                fence("no leader was found while commits waited in it")
             }
         case (.diverged, .failed(let reason)):
-            note(.diverged, "the orphans are not exported yet: \(reason)", &effects)
-            order(action == .pause ? .exportOrphans : .pause, &effects)
-        case (.diverged, _): if action == .pause { order(.exportOrphans, &effects) }
+            note(.diverged, "the orphans are not exported yet: \(reason)")
+            order(action == .pause ? .exportOrphans : .pause)
+        case (.diverged, _): if action == .pause { order(.exportOrphans) }
         case (.rebuilding, .failed(let reason)):
-            note(.rebuildFailed, reason, &effects)
-            // What is there is started again, and judged anew.
-            enter(.down(reason: "it could not be replaced by a copy: \(reason)"), .pause, &effects)
+            note(.rebuildFailed, reason)
+            // The existing data directory is started and inspected again.
+            enter(.down(reason: "it could not be replaced by a copy: \(reason)"), .pause)
         case (.rebuilding, _):
-            note(.rebuilt, "a copy of another member's database is in its place", &effects)
-            enter(.starting, .start, &effects)
+            note(.rebuilt, "a copy of another member's database is in its place")
+            enter(.starting, .start)
         case (.primary, _), (.needsProvision, _), (.stopped, _): break
-        case (.starting, _): order(.start, &effects)
+        case (.starting, _): order(.start)
         }
     }
 
-    private mutating func started(_ outcome: StartOutcome, _ effects: inout DatabaseEffects) {
+    private mutating func started(_ outcome: StartOutcome) {
         switch outcome {
         case .fresh, .adoptedReplica:
-            note(outcome == .fresh ? .started : .adopted, "read-only, waiting to be compared with the log", &effects)
-            state = .recovering
-            if leadership.isSettled { order(.inspect, &effects) }
+            note(outcome == .fresh ? .started : .adopted, "read-only, waiting to be compared with the log")
+            compare()
         case .adoptedPrimary:
-            note(.adopted, "it was a primary; commits wait in it until leadership is known", &effects)
+            note(.adopted, "it was a primary; commits wait in it until leadership is known")
             state = .adopted
             adoptedWaits = 0
-            leadershipChanged(&effects)
-            if state == .adopted { order(.pause, &effects) }
+            leadershipChanged()
+            if state == .adopted { order(.pause) }
         case .refused(let reason):
-            diverge("the server refuses to start as a replica: \(reason)", &effects)
+            diverge("the server refuses to start as a replica: \(reason)")
         }
     }
 
-    private mutating func inspected(_ inspection: HistoryComparison, _ effects: inout DatabaseEffects) {
+    private mutating func inspected(_ inspection: HistoryComparison) {
         switch inspection {
         case .contained:
-            note(.following, "its history is contained in the log", &effects)
-            enter(.replica, .follow, &effects)
+            note(.following, "its history is contained in the log")
+            enter(.replica, .follow)
         case .orphans(let gtids):
-            let listed = gtids.prefix(5).map(\.description).joined(separator: ", ")
-            let more = gtids.count > 5 ? ", …" : ""
-            diverge("it holds transactions that the cluster has not: \(listed)\(more)", &effects)
+            diverge("it holds transactions that the cluster lacks: \(gtids.abbreviated)")
         case .purged(let reason):
-            note(.needsProvision, reason, &effects)
+            note(.needsProvision, reason)
             state = .needsProvision(reason: reason)
-            resignIfLeader("the database needs a copy", &effects)
+            resignIfLeader("the database needs a copy")
         }
     }
 
-    private mutating func promoted(_ step: PromotionStep, _ term: Term, _ effects: inout DatabaseEffects) {
+    private mutating func finishedPromoting(_ step: PromotionStep, _ term: Term) {
         guard case .leader(term, let noOp, settled: true) = leadership else {
-            return abandonPromotion(step, "leadership of term \(term) ended during the promotion", &effects)
+            return abandonPromotion(step, "leadership of term \(term) ended during the promotion")
         }
         switch step {
-        case .applying: enter(.promoting(.unfollowing, term: term), .unfollow(through: noOp), &effects)
-        case .unfollowing: enter(.promoting(.holding, term: term), .holdCommits, &effects)
-        case .holding: enter(.promoting(.attaching, term: term), .attachCapture(term: term), &effects)
-        case .attaching: enter(.promoting(.opening, term: term), .openWrites, &effects)
+        case .applying: enter(.promoting(.unfollowing, term: term), .unfollow(through: noOp))
+        case .unfollowing: enter(.promoting(.holding, term: term), .holdCommits)
+        case .holding: enter(.promoting(.attaching, term: term), .attachCapture(term: term))
+        case .attaching: enter(.promoting(.opening, term: term), .openWrites)
         case .opening:
             state = .primary(term: term)
-            note(.promoted, "writable in term \(term)", &effects)
+            note(.promoted, "writable in term \(term)")
         }
     }
 
-    private mutating func drained(
-        _ step: DrainStep, _ term: Term, _ target: NodeNumber?, _ outcome: DatabaseOutcome,
-        _ effects: inout DatabaseEffects
+    private mutating func finishedDraining(
+        _ step: DrainStep, _ term: Term, _ target: NodeNumber?, _ outcome: DatabaseOutcome
     ) {
         if case .failed(let reason) = outcome {
-            note(.drainFailed, reason, &effects)
+            note(.drainFailed, reason)
             switch step {
-            case .closing, .settling: enter(.draining(.reopening, term: term, target: target), .openWrites, &effects)
-            case .releasing, .reopening: fence("the drain could neither finish nor be undone: \(reason)", &effects)
+            case .closing, .settling: enter(.draining(.reopening, term: term, target: target), .openWrites)
+            case .releasing, .reopening: fence("the drain could neither finish nor be undone: \(reason)")
             }
             return
         }
         switch step {
-        case .closing: enter(.draining(.settling, term: term, target: target), .settle, &effects)
-        case .settling: enter(.draining(.releasing, term: term, target: target), .releaseCommits, &effects)
+        case .closing: enter(.draining(.settling, term: term, target: target), .settle)
+        case .settling: enter(.draining(.releasing, term: term, target: target), .releaseCommits)
         case .releasing:
-            note(.drained, "read-only, and everything it wrote is committed", &effects)
-            if let reason = restartWhenDrained { return shutDown(reason, &effects) }
-            effects.handOver = .init(target: target)
-            enter(.replica, .follow, &effects)
+            note(.drained, "read-only, and everything it wrote is committed")
+            if let reason = restartWhenDrained { return shutDown(reason) }
+            handOver(to: target)
+            enter(.replica, .follow)
         case .reopening:
             state = .primary(term: term)
         }
     }
 
-    // MARK: Losses
+    // MARK: Faults and requests
 
-    private mutating func serverLost(_ reason: String, _ effects: inout DatabaseEffects) {
+    private mutating func serverLost(_ reason: String) {
         switch state {
         case .fencing, .starting, .restarting, .down, .rebuilding, .stopped: return
         case .primary, .promoting, .draining, .adopted, .replica, .recovering, .diverged, .needsProvision:
             break
         }
-        note(.lost, reason, &effects)
-        resignIfLeader("the database was lost: \(reason)", &effects)
-        enter(.fencing(reason: reason), .kill, &effects)
+        note(.lost, reason)
+        resignIfLeader("the database was lost: \(reason)")
+        enter(.fencing(reason: reason), .kill)
     }
 
-    private mutating func captureLost(_ reason: String, _ effects: inout DatabaseEffects) {
+    private mutating func captureLost(_ reason: String) {
         switch state {
         case .primary(let term):
-            // Commits keep waiting meanwhile; the server lives, so the dump connection is made again in place.
-            note(.lost, "the dump connection: \(reason)", &effects)
-            enter(.promoting(.attaching, term: term), .attachCapture(term: term), &effects)
+            // The server is still running and its commits keep waiting, so reconnecting the capture is enough.
+            note(.lost, "the dump connection: \(reason)")
+            enter(.promoting(.attaching, term: term), .attachCapture(term: term))
         case .promoting(.opening, let term), .draining(.reopening, let term, _):
-            enter(.promoting(.attaching, term: term), .attachCapture(term: term), &effects)
+            enter(.promoting(.attaching, term: term), .attachCapture(term: term))
         case .draining(.settling, let term, _), .draining(.closing, let term, _):
-            fence("the dump connection was lost while draining term \(term)", &effects)
+            fence("the dump connection was lost while draining term \(term)")
         case .down, .starting, .restarting, .recovering, .adopted, .replica, .promoting, .draining, .fencing, .diverged,
             .needsProvision, .rebuilding, .stopped:
             break
         }
     }
 
-    private mutating func deviated(_ reason: String, _ effects: inout DatabaseEffects) {
+    private mutating func deviated(_ reason: String) {
         switch state {
         case .primary(let term):
-            note(.repairing, reason, &effects)
-            enter(.promoting(.holding, term: term), .holdCommits, &effects)
-        case .replica where underWay == nil:
-            note(.repairing, reason, &effects)
-            compare(&effects)
+            note(.repairing, reason)
+            enter(.promoting(.holding, term: term), .holdCommits)
+        case .replica where isIdle:
+            note(.repairing, reason)
+            compare()
         case .down, .starting, .restarting, .recovering, .adopted, .replica, .promoting, .draining, .fencing, .diverged,
             .needsProvision, .rebuilding, .stopped:
             break
         }
     }
 
-    /// Only of a database that serves no writes and is not about to. Whoever asks knows that another good copy exists. (I14)
-    private mutating func rebuild(_ reason: String, _ effects: inout DatabaseEffects) {
-        // Its orphans are being exported.
-        if case .diverged = state, underWay != nil { return }
+    /// Starts a rebuild, unless the database takes writes or is about to. The caller ensures that another good copy
+    /// exists. (I14)
+    private mutating func rebuild(_ reason: String) {
+        // The export of a diverged database's orphans must finish first.
+        if case .diverged = state, !isIdle { return }
         switch state {
-        // A leader that may be promoted in a moment.
+        // A leader's database may be promoted at any moment.
         case .recovering where leadership.isLeader, .replica where leadership.isLeader: break
         case .down, .recovering, .replica, .diverged, .needsProvision:
-            note(.rebuilding, reason, &effects)
-            enter(.rebuilding(reason: reason), .rebuild, &effects)
+            note(.rebuilding, reason)
+            enter(.rebuilding(reason: reason), .rebuild)
         case .starting, .restarting, .adopted, .promoting, .primary, .draining, .fencing, .rebuilding, .stopped: break
         }
     }
 
-    private mutating func trusted(_ effects: inout DatabaseEffects) {
+    private mutating func trusted() {
         switch state {
-        case .needsProvision: compare(&effects)
-        // Not before its orphans are exported. (I6)
-        case .diverged: if underWay == nil { compare(&effects) }
+        case .needsProvision: compare()
+        // A diverged database is trusted only after its orphans are exported. (I6)
+        case .diverged: if isIdle { compare() }
         case .down, .starting, .restarting, .recovering, .adopted, .replica, .promoting, .primary, .draining, .fencing,
             .rebuilding, .stopped:
             break
         }
     }
 
-    /// No commit waits in a replica. A primary is drained first: its node goes on leading, since whoever asks knows that nobody
-    /// could take over.
-    private mutating func restart(_ reason: String, _ effects: inout DatabaseEffects) {
+    /// Restarts the server cleanly. A primary is drained first, so that no commit waits in it. Its node stays the
+    /// leader, because the caller has found no member that could take over.
+    private mutating func restart(_ reason: String) {
         switch state {
-        // A leader that may be promoted in a moment.
+        // A leader's database may be promoted at any moment.
         case .recovering where leadership.isLeader, .replica where leadership.isLeader: break
-        case .recovering, .replica: shutDown(reason, &effects)
+        case .recovering, .replica: shutDown(reason)
         case .primary(let term):
             restartWhenDrained = reason
-            enter(.draining(.closing, term: term, target: nil), .closeWrites, &effects)
+            enter(.draining(.closing, term: term, target: nil), .closeWrites)
         case .down, .starting, .restarting, .adopted, .promoting, .draining, .fencing, .diverged, .needsProvision,
             .rebuilding, .stopped:
             break
         }
     }
 
-    private mutating func shutDown(_ reason: String, _ effects: inout DatabaseEffects) {
-        note(.restarting, reason, &effects)
-        enter(.restarting(reason: reason), .shutDown, &effects)
+    private mutating func shutDown(_ reason: String) {
+        note(.restarting, reason)
+        enter(.restarting(reason: reason), .shutDown)
     }
 
-    /// What only this node has is exported first. A database that may hold waiting commits is fenced before, by the loss of leadership.
-    private mutating func logDiverged(_ reason: String, _ effects: inout DatabaseEffects) {
+    /// Exports the transactions that only this node has. A server with waiting commits is not handled here: the loss of
+    /// leadership fences it first.
+    private mutating func logDiverged(_ reason: String) {
         switch state {
-        case .recovering, .replica, .needsProvision: diverge(reason, &effects)
+        case .recovering, .replica, .needsProvision: diverge(reason)
         case .down, .starting, .restarting, .adopted, .promoting, .primary, .draining, .fencing, .diverged, .rebuilding,
             .stopped:
             break
         }
     }
 
-    private mutating func replicaStopped(_ reason: String, _ effects: inout DatabaseEffects) {
-        guard state == .replica, underWay == nil else { return }
-        note(.lost, "the replica channel: \(reason)", &effects)
-        resignIfLeader("the replica channel stopped: \(reason)", &effects)
-        state = .recovering
-        order(.pause, &effects)
+    private mutating func replicaStopped(_ reason: String) {
+        guard state == .replica, isIdle else { return }
+        note(.lost, "the replica channel: \(reason)")
+        resignIfLeader("the replica channel stopped: \(reason)")
+        enter(.recovering, .pause)
     }
 
-    private mutating func stepDown(_ target: NodeNumber?, _ effects: inout DatabaseEffects) {
+    private mutating func stepDown(_ target: NodeNumber?) {
         switch state {
         case .primary(let term):
             restartWhenDrained = nil
-            enter(.draining(.closing, term: term, target: target), .closeWrites, &effects)
+            enter(.draining(.closing, term: term, target: target), .closeWrites)
         case .promoting, .replica, .recovering, .down, .starting, .restarting, .diverged, .needsProvision, .rebuilding,
             .adopted:
-            if case .leader = leadership { effects.handOver = .init(target: target) }
+            if leadership.isLeader { handOver(to: target) }
         case .draining, .fencing, .stopped:
             break
         }
     }
 
-    // MARK: Small parts
+    // MARK: Shared transitions
 
-    /// Nothing follows before its history is known to be in the log. (I6)
-    private mutating func compare(_ effects: inout DatabaseEffects) {
-        state = .recovering
-        underWay = nil
-        if leadership.isSettled { order(.inspect, &effects) }
+    /// Compares the database with the log as soon as leadership is settled. It must not replicate before that. (I6)
+    private mutating func compare() {
+        enter(.recovering)
+        if leadership.isSettled { order(.inspect) }
     }
 
-    private mutating func order(_ action: DatabaseAction, _ effects: inout DatabaseEffects) {
-        lastOrderID += 1
-        let order = RoleOrder(id: lastOrderID, action: action)
-        underWay = order
-        effects.order = order
+    private mutating func fence(_ reason: String) {
+        note(.fenced, reason)
+        enter(.fencing(reason: reason), .kill)
     }
 
-    private mutating func enter(_ state: DatabaseState, _ action: DatabaseAction, _ effects: inout DatabaseEffects) {
-        self.state = state
-        order(action, &effects)
+    private mutating func startFailed(_ reason: String) {
+        note(.lost, "it does not start: \(reason)")
+        resignIfLeader("the database does not start: \(reason)")
+        enter(.down(reason: reason), .pause)
     }
 
-    private mutating func fence(_ reason: String, _ effects: inout DatabaseEffects) {
-        note(.fenced, reason, &effects)
-        enter(.fencing(reason: reason), .kill, &effects)
-    }
-
-    private mutating func goDown(_ reason: String, _ effects: inout DatabaseEffects) {
-        note(.lost, "it does not start: \(reason)", &effects)
-        resignIfLeader("the database does not start: \(reason)", &effects)
-        enter(.down(reason: reason), .pause, &effects)
-    }
-
-    private mutating func diverge(_ reason: String, _ effects: inout DatabaseEffects) {
-        note(.diverged, reason, &effects)
-        resignIfLeader("the database has diverged", &effects)
-        enter(.diverged(reason: reason), .exportOrphans, &effects)
-    }
-
-    private func resignIfLeader(_ reason: String, _ effects: inout DatabaseEffects) {
-        if case .leader = leadership { effects.resign = reason }
-    }
-
-    private func note(_ kind: DatabaseNotice.Kind, _ reason: String, _ effects: inout DatabaseEffects) {
-        effects.notes.append(DatabaseNotice(kind: kind, reason: reason))
+    private mutating func diverge(_ reason: String) {
+        note(.diverged, reason)
+        resignIfLeader("the database has diverged")
+        enter(.diverged(reason: reason), .exportOrphans)
     }
 }

@@ -1,35 +1,35 @@
-/// What the local database is, and how far it is on its way.
+/// The role of the local MariaDB server, or its step in a change of role.
 public enum DatabaseState: Sendable, Hashable {
-    /// No server is running, or none that answers. It is started again after a while.
+    /// The server is not running or not responding. It is started again after a pause.
     case down(reason: String)
-    /// Being started: as SLAVE, read-only, no replica threads, no events (MDEV-33465: its un-ACKed tail is cut).
+    /// The server is starting with the SLAVE role: read-only, without replica threads or scheduled events. Crash
+    /// recovery truncates its unacknowledged transactions (MDEV-33465).
     case starting
-    /// Running and read-only; nothing is known yet of how its history relates to the log.
+    /// The server is running read-only, and its history has not been compared with the log yet.
     case recovering
-    /// Found running as a primary after the agent came back. Commits wait in it; leadership decides what becomes of it.
+    /// A restarted agent found the server running as a primary. Its commits wait until the leader is known.
     case adopted
-    /// Fed by the log.
+    /// The server applies committed transactions from the log.
     case replica
-    /// On the way to primary, at one of the steps.
     case promoting(PromotionStep, term: Term)
-    /// Writable; each commit waits for its quorum.
+    /// The server is writable, and each commit waits for a quorum.
     case primary(term: Term)
-    /// On the way down by plan, at one of the steps.
+    /// The primary is stopping writes for a switchover or a restart.
     case draining(DrainStep, term: Term, target: NodeNumber?)
-    /// Being ended in order, to be started again.
+    /// The server is shutting down cleanly, and is then started again.
     case restarting(reason: String)
-    /// Being killed, since commits may be waiting in it.
+    /// The server is being killed, because a clean shutdown would complete commits that wait for their ACK.
     case fencing(reason: String)
-    /// Holds transactions that the log has not: kept aside, read-only, fed no further.
+    /// The database has transactions that are missing from the log. It stays read-only and does not replicate.
     case diverged(reason: String)
-    /// It cannot go on from where it stands: it needs a copy of another member's database.
+    /// The database cannot catch up from the log, and needs a copy from another member.
     case needsProvision(reason: String)
-    /// Being replaced by a copy. No server runs meanwhile.
+    /// The data directory is being replaced with a copy. No server runs meanwhile.
     case rebuilding(reason: String)
-    /// Told to end: no further action is taken.
+    /// The agent is shutting down, and takes no further action.
     case stopped
 
-    /// The word for `/status`, as in the design's list of states.
+    /// The name of the state in `/status`.
     public var name: String { serving.rawValue }
 
     /// Whether Raft may elect a node whose database is in this state.
@@ -57,41 +57,28 @@ public enum DatabaseState: Sendable, Hashable {
     }
 }
 
-/// The steps to a writable database, in the order that I3 asks for.
+/// The steps that make a server writable, in the order that invariant I3 requires.
 public enum PromotionStep: Sendable, Hashable {
-    /// Everything before this term's no-op is applied.
+    /// The server applies all log entries before this term's no-op.
     case applying
-    /// The replica channel is stopped and taken away.
+    /// The replica channel is stopped and removed.
     case unfollowing
-    /// Semi-sync is switched on, so that from here a commit waits.
+    /// Semi-sync is enabled, so that every later commit waits for an ACK.
     case holding
-    /// Our dump connection is attached, and it is the one that commits wait for.
+    /// The agent connects as the semi-sync replica that commits wait for.
     case attaching
     /// `read_only` is switched off.
     case opening
 }
 
-/// The steps of a planned step-down. Nothing is killed; nothing is lost.
+/// The steps by which a primary steps down without being killed and without losing a write.
 public enum DrainStep: Sendable, Hashable {
     /// `read_only` is switched on.
     case closing
-    /// What was under way is committed by its quorum, and no session waits.
+    /// Transactions in flight reach their quorum, until no session waits for an ACK.
     case settling
     /// Semi-sync is switched off and the dump connection closed.
     case releasing
-    /// Writes are let in again, since the drain could not finish.
+    /// The server is made writable again, because the drain failed.
     case reopening
-}
-
-/// What a member says of its database or Galera site, to other members and in `/status`.
-public enum ServingState: String, Codable, Sendable, CaseIterable, CustomStringConvertible {
-    case primary, replica, promoting, draining, recovering, starting, fencing, down, diverged, provisioning
-    case rebuilding, stalled, repairing, faulted
-    /// Of a witness.
-    case absent = "none"
-
-    /// What only a later release knows is a state that does not serve.
-    public init(from decoder: any Decoder) throws { self = Self(rawValue: try String(from: decoder)) ?? .recovering }
-
-    public var description: String { rawValue }
 }

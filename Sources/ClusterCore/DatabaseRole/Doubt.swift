@@ -1,13 +1,13 @@
-/// Why a database neither follows nor leads, by what the cluster would risk if it used that database anyway. (I14)
+/// Why a database may be neither replica nor primary, classified by what the cluster would risk by using it. (I14)
 public enum Doubt: String, Codable, Sendable {
-    /// It has every confirmed write. It may differ from the log in writes that the cluster never confirmed.
+    /// The database has every confirmed write, but may differ from the log in writes that were never confirmed.
     case unconfirmedWrites
-    /// It may lack confirmed writes.
+    /// The database may lack confirmed writes.
     case missingWrites
-    /// It does not start, is empty, or cannot continue from the log.
+    /// The database does not start, is empty, or cannot catch up from the log.
     case unusable
 
-    /// A kind that only a later release knows is not trusted.
+    /// Decodes an unknown value from a newer release as `unusable`.
     public init(from decoder: any Decoder) throws { self = Self(rawValue: try String(from: decoder)) ?? .unusable }
 }
 
@@ -16,19 +16,19 @@ public enum Doubt: String, Codable, Sendable {
 /// Every member computes this from the members' reports. A database is trusted automatically only when all members
 /// report, so all of them arrive at the same one.
 public enum DoubtResolution: Equatable, Sendable {
-    /// A database is good, or may still prove good. The others get copies of it.
+    /// Some database is intact, or may still prove to be. The others are rebuilt from it.
     case awaitCopy
-    /// This database counts as complete. The others get copies of it.
+    /// This member's database is accepted as complete. The others are rebuilt from it.
     case trust(NodeNumber)
-    /// Trusting any database may lose confirmed writes, so an administrator decides. This one is the best choice.
+    /// Trusting any database may lose confirmed writes, so an administrator decides. This member is recommended.
     case ask(NodeNumber)
-    /// No member that answers has a usable database.
+    /// No online member has a usable database.
     case restoreBackup
 
     /// A member with a database.
     public struct Candidate: Sendable {
         public var number: NodeNumber
-        /// Nil if it is not in doubt, or has not been compared with the log yet.
+        /// Nil if the member's database is not in doubt, or has not been compared with the log yet.
         public var doubt: Doubt?
         public var applied: LSN
         public var isOnline: Bool

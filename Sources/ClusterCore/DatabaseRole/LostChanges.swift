@@ -1,27 +1,28 @@
-/// What a transaction changed, as far as a killed server may have it in its binary log only.
+/// A change that is not crash-safe in MariaDB, or that shows whether an earlier such change was completed.
 ///
-/// The server writes these changes to its binary log first. If it is killed before they are in its tables, it keeps their GTIDs all the
-/// same. Ordinary transactions of InnoDB are safe: the server finishes or removes them when it starts again.
+/// The server writes these changes to its binlog first. If it is killed before they reach its tables, it still keeps
+/// their GTIDs. Ordinary InnoDB transactions are safe, because crash recovery commits or removes them.
 public enum LoggedChange: Hashable, Sendable {
-    /// Accounts, roles and grants.
+    /// A repeatable change of accounts, roles or grants.
     case account
-    /// `RENAME USER`: nobody can tell whether it was done. `CREATE ROLE` and grants of roles: they depend on who runs them.
+    /// An account change that cannot be repeated safely. `RENAME USER` leaves no evidence of having run; `CREATE ROLE`
+    /// and grants of roles depend on the user who runs them.
     case accountUncertain
-    /// A procedure, a function or a package.
+    /// DDL for a stored procedure, function or package.
     case routine(schema: String)
     /// `CREATE TABLE … SELECT`
     case tableFilled(TableName)
-    /// `XA PREPARE` of this branch, written as in `XA COMMIT`.
+    /// `XA PREPARE`, with the XID in the syntax of `XA COMMIT`.
     case branchPrepared(String)
     /// `XA COMMIT` or `XA ROLLBACK`.
     case branchEnded(String, commits: Bool)
 
     /// `CREATE SEQUENCE` or `ALTER SEQUENCE`.
     case sequenceDefined(TableName)
-    /// These sequences have gone on, perhaps together with rows of ordinary tables.
+    /// The transaction advanced these sequences. It may also have changed rows of ordinary tables.
     case sequencesMoved(Set<TableName>)
 
-    /// Never lost. But it shows that what came before for these tables was there.
+    /// Crash-safe DDL for these tables. It proves that earlier changes to them were completed.
     case tablesDefined([TableName])
     case schemaDropped(String)
 }
@@ -36,25 +37,25 @@ public struct TableName: Hashable, Codable, Sendable {
     }
 }
 
-/// Finds out which changes a killed server lacks although their GTIDs are in its binary log, and how it gets them. (I13)
+/// Finds the changes that a killed server lacks although their GTIDs are in its binlog, and plans their repair. (I13)
 ///
-/// It is told of every transaction that the server may not have had on disk for long enough, in the order of the log.
+/// The caller adds, in log order, every transaction that may not have been durable when the server was killed.
 public struct LostChanges: Sendable {
     public enum Repair: Hashable, Sendable {
-        /// Carry out the transaction of the log once more.
+        /// Executes the logged transaction again.
         case apply(GTID)
-        /// The same for an XA transaction, up to `XA PREPARE`.
+        /// Executes the logged XA transaction again, up to `XA PREPARE`.
         case prepare(GTID)
-        /// Carry out only what it did to sequences.
+        /// Repeats only the transaction's changes to these sequences.
         case moveSequences(GTID, Set<TableName>)
-        /// The branch is still prepared, and holds its locks.
+        /// Commits or rolls back an XA branch that is still prepared and holds its locks.
         case end(branch: String, commits: Bool)
     }
 
-    /// What a look at the server shows.
+    /// The state in which the restarted server was found.
     public struct Found: Sendable {
         public var preparedBranches: Set<String>
-        /// Of ``LostChanges/filledTables``, those that exist.
+        /// The tables among ``LostChanges/filledTables`` that exist on the server.
         public var tables: Set<TableName>
 
         /// The server has completed these transactions. A replica records a position only after the statement has ended, and
@@ -69,9 +70,10 @@ public struct LostChanges: Sendable {
     }
 
     public struct Plan: Equatable, Sendable {
-        /// What makes the server equal to the log, in this order, provided that it has completed the uncertain transactions.
+        /// The repairs, in order, that make the server match the log, provided that it completed the uncertain
+        /// transactions.
         public var repairs: [Repair] = []
-        /// Transactions that can neither be looked for nor repeated.
+        /// Transactions whose effect can be neither verified nor repeated.
         public var uncertain: [GTID] = []
     }
 
@@ -81,7 +83,7 @@ public struct LostChanges: Sendable {
 
     public mutating func add(_ change: LoggedChange, of gtid: GTID) { changes.append((gtid, change)) }
 
-    /// Whether the server must be looked at.
+    /// Whether none of the changes can have been lost, so that the server need not be queried.
     public var isEmpty: Bool {
         changes.allSatisfy {
             switch $0.change {
@@ -93,10 +95,10 @@ public struct LostChanges: Sendable {
         }
     }
 
-    /// Those that the log has prepared or ended here.
+    /// The XIDs of the XA branches that the added transactions prepare, commit or roll back.
     public var branches: Set<String> { Set(changes.compactMap(\.change.branch)) }
 
-    /// Of these branches, those that are prepared in the end.
+    /// Returns those of the XA `branches` that are still prepared after the last added transaction.
     public func prepared(of branches: Set<String>) -> Set<String> {
         var prepared: Set<String> = []
         for (_, change) in changes {
@@ -119,9 +121,9 @@ public struct LostChanges: Sendable {
         var first: [String: GTID] = [:]
         for (gtid, change) in changes { if let branch = change.branch, first[branch] == nil { first[branch] = gtid } }
         var (repairs, uncertain) = ([Repair](), [GTID]())
-        // Earlier changes of accounts are on disk with such a statement, and repeating them could undo it.
+        // An unrepeatable account statement also syncs all earlier account changes, and repeating those could undo it.
         var repeatsAccounts = true
-        // What comes later in the log, since this goes backwards.
+        // The loop runs backwards, so these sets hold the objects that later transactions changed.
         var (tables, schemas, branches) = (Set<TableName>(), Set<String>(), Set<String>())
         var moved = Set<TableName>()
         for (gtid, change) in changes.reversed() {
@@ -131,10 +133,10 @@ public struct LostChanges: Sendable {
                 repeatsAccounts = false
                 if !found.completed.covers(gtid) { uncertain.append(gtid) }
             case .routine(let schema):
-                // It went with its schema, and must not come back in a new one of the same name.
+                // A routine that was dropped with its schema must not reappear in a new schema of the same name.
                 if !schemas.contains(schema) { repairs.append(.apply(gtid)) }
             case .tableFilled(let table):
-                // Nobody could define, drop or rename it before it was there.
+                // Later DDL on the table or its schema proves that the table had been created.
                 let wasThere = tables.contains(table) || schemas.contains(table.schema)
                 if !wasThere, !found.tables.contains(table) { repairs.append(.apply(gtid)) }
                 tables.insert(table)
@@ -143,7 +145,7 @@ public struct LostChanges: Sendable {
                 if !found.preparedBranches.contains(branch) {
                     repairs.append(.prepare(gtid))
                 } else if first[branch] != gtid, !found.completed.covers(gtid) {
-                    // It may be the branch before, which had the same name and other rows.
+                    // The prepared branch may be an earlier one with the same XID and different rows.
                     uncertain.append(gtid)
                 }
             case .branchEnded(let branch, let commits):
@@ -151,7 +153,7 @@ public struct LostChanges: Sendable {
                 if found.preparedBranches.contains(branch) { repairs.append(.end(branch: branch, commits: commits)) }
             case .sequenceDefined(let name):
                 if !tables.contains(name), !schemas.contains(name.schema) { repairs.append(.apply(gtid)) }
-                // It goes on from where the sequence was.
+                // An altered sequence continues from its previous value, so the advance before it must be repeated too.
                 moved.remove(name)
             case .sequencesMoved(let names):
                 let last = names.subtracting(moved).subtracting(tables).filter { !schemas.contains($0.schema) }

@@ -1,6 +1,6 @@
-/// Tells an operation that is stalled from one that is slow, by periodic checks.
+/// Distinguishes a stalled operation from a slow one, by periodic checks.
 ///
-/// It counts checks, not time. A host that was paused as a whole therefore finds no stall when it resumes.
+/// It counts checks, not time, so a host that was suspended as a whole finds no stall when it resumes.
 public struct StallDetector: Sendable {
     private var operation: UInt64?
     /// The consecutive checks that found the same operation in flight, and no progress of any other.

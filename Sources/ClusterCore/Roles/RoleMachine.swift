@@ -1,8 +1,13 @@
 /// A pure state machine that takes a database to the role that Raft's leadership requires: ``DatabaseRole`` for a
 /// server, ``Bridge`` for a Galera site.
+///
+/// At most one action is in flight. A newer one supersedes it: the reconciler cancels the old action, and the machine
+/// ignores its outcome.
 public protocol RoleMachine: Sendable {
     associatedtype Event: RoleEvent
-    associatedtype Effects: RoleEffects
+    associatedtype Action: Sendable, Hashable
+    associatedtype NoticeKind: Sendable, Hashable
+    typealias Effects = RoleEffects<Action, NoticeKind>
 
     var leadership: LeadershipView { get }
     mutating func begin() -> Effects
@@ -18,16 +23,44 @@ public protocol RoleEvent: Sendable {
     static var stop: Self { get }
 }
 
-/// The effects that every ``RoleMachine`` can return. The reconciler applies them in the order of their declaration.
-public protocol RoleEffects: Sendable {
-    associatedtype Action: Sendable, Hashable
-    associatedtype Notice: Sendable
+/// The result of one transition of a ``RoleMachine``. The reconciler applies the effects in the order of declaration.
+public struct RoleEffects<Action: Sendable & Hashable, NoticeKind: Sendable & Hashable>: Sendable, Hashable {
+    public typealias Action = Action
+    public typealias Notice = RoleNotice<NoticeKind>
 
-    var order: RoleOrder<Action>? { get }
-    var notes: [Notice] { get }
-    var mayLead: Bool? { get }
-    var resign: String? { get }
-    var handOver: HandOver? { get }
+    /// Whether the nodes of a Galera site may take writes; nil if unchanged, and always for a single server.
+    public var site: SitePolicy?
+    public var order: RoleOrder<Action>?
+    public var notes: [Notice] = []
+    /// Whether Raft may elect this node; nil if unchanged.
+    public var mayLead: Bool?
+    /// If set, this node gives up leadership, because its database cannot serve for this reason.
+    public var resign: String?
+    public var handOver: HandOver?
+
+    public init() {}
+}
+
+/// An entry for the event history: what happened to the database, and why.
+public struct RoleNotice<Kind: Sendable & Hashable>: Sendable, Hashable {
+    public typealias Kind = Kind
+
+    public var kind: Kind
+    public var reason: String
+}
+
+/// How the agent sets `read_only` on the nodes of its Galera site, including nodes that return after an outage.
+public enum SitePolicy: String, Sendable, Hashable {
+    /// The site's role is not known yet, so the agent leaves `read_only` as the administrator set it.
+    case untouched
+    /// The site takes writes, and nodes that return are made writable.
+    case open
+    /// The site takes writes, but its capture is down. Nodes that return keep their `read_only` setting until it
+    /// resumes, because the site may have lost transactions.
+    case asFound
+    case closed
+
+    public var takesWrites: Bool { self == .open || self == .asFound }
 }
 
 /// An action to perform on the database. It supersedes the action in flight.
@@ -43,13 +76,15 @@ public struct HandOver: Sendable, Hashable {
     public var target: NodeNumber?
 }
 
-/// What Raft says of this node, as far as the database is concerned.
+/// This node's Raft role, reduced to what decides the role of its database.
 public enum LeadershipView: Sendable, Hashable {
     /// No leader is known.
     case unknown(term: Term)
-    /// Another node leads. `settled`: an entry of this term is committed here, so the log holds all that earlier terms committed.
+    /// Another node leads. `settled` means that an entry of this term is committed here, so the local log has
+    /// everything that earlier terms committed.
     case follower(term: Term, settled: Bool)
-    /// This node leads; `noOp` is this term's first entry, and `settled` says that it is committed.
+    /// This node leads, and `noOp` is the first entry of its term. `settled` means that the no-op is committed and the
+    /// database may be promoted.
     case leader(term: Term, noOp: LSN, settled: Bool)
 
     public var term: Term {
@@ -58,7 +93,7 @@ public enum LeadershipView: Sendable, Hashable {
         }
     }
     public var isLeader: Bool { if case .leader = self { true } else { false } }
-    func isOwn(in term: Term) -> Bool { isLeader && self.term == term }
+    func isLeader(in term: Term) -> Bool { isLeader && self.term == term }
     var isSettled: Bool {
         switch self {
         case .unknown: false
@@ -76,4 +111,17 @@ extension Raft {
         }
         return leader == nil ? .unknown(term: term) : .follower(term: term, settled: isSettled)
     }
+}
+
+/// The state of a member's database or Galera site, as reported to other members and in `/status`.
+public enum ServingState: String, Codable, Sendable, CaseIterable, CustomStringConvertible {
+    case primary, replica, promoting, draining, recovering, starting, fencing, down, diverged, provisioning
+    case rebuilding, stalled, repairing, faulted
+    /// The member is a witness, which has no database.
+    case absent = "none"
+
+    /// Decodes an unknown state from a newer release as `recovering`, which serves no clients.
+    public init(from decoder: any Decoder) throws { self = Self(rawValue: try String(from: decoder)) ?? .recovering }
+
+    public var description: String { rawValue }
 }

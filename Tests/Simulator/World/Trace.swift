@@ -1,7 +1,7 @@
 import ClusterCore
 import ReplicatedLog
 
-/// The story of a run, told while it is replayed.
+/// Prints the events of a run while it is replayed.
 struct Trace {
     func note(_ time: UInt64, _ node: Int, _ text: String) {
         print("\(time / 1_000) us  node \(node + 1)  \(text)")
