@@ -44,18 +44,16 @@ enum DatabaseSabotage: String, CaseIterable, Sendable {
     var likelySeed: UInt64 {
         switch self {
         case .acknowledgesBeforeQuorum, .servesUncommitted, .forgetsToHold, .stopsPolitely, .keepsTail, .attachesAtEnd,
-            .forgetsWhatIsLogged:
+            .opensBeforeApplied, .forgetsOwnProposals:
             1
+        case .trustsPositions, .skipsInspection: 2
+        case .forgetsWhatIsLogged: 4
         case .forgetsOldAcknowledgements: 10
-        case .trustsPositions: 2
-        case .opensBeforeApplied: 4
-        case .skipsInspection: 5
-        case .forgetsOwnProposals: 7
-        case .remembersOldServers: 23
-        case .takesLateForOrphans: 39
+        case .takesLateForOrphans: 22
+        case .remembersOldServers: 24
+        case .trustsAnyDatabase: 31
         case .comparesTooSoon: 49
         case .waitsForACopyForever: 102
-        case .trustsAnyDatabase: 158
         }
     }
 }

@@ -1,4 +1,5 @@
 import ClusterCore
+import NIOCore
 import Platform
 import Reconciler
 
@@ -48,13 +49,13 @@ final class SimulatedBackend<Model: BackendModel>: RoleExecutor {
     }
 
     func willApply(_ effects: Machine.Effects) {
-        if effects.order != nil { model.scheduler.hasRunnableTasks = true }
+        if effects.order != nil { model.scheduler.hasNewTasks = true }
     }
 
     func perform(_ action: Machine.Effects.Action) async throws -> Machine.Event.Outcome {
         guard reconciler.executor != nil else { throw CancellationError() }
         let pending = PendingAction<Machine>(action, scheduler: model.scheduler)
-        actions = actions.filter(\.isSuspended) + [pending]
+        actions = actions.filter { $0.result == nil } + [pending]
         model.begin(pending, at: index)
         return try await pending.outcome()
     }
@@ -95,6 +96,7 @@ final class PendingAction<Machine: RoleMachine> {
     /// Whether the task was cancelled. A statement that it has sent may still reach the database.
     private(set) var isCancelled = false
     private let scheduler: ActionScheduler
+    fileprivate private(set) var result: Result<Machine.Event.Outcome, any Error>?
     private var continuation: CheckedContinuation<Machine.Event.Outcome, any Error>?
 
     fileprivate init(_ action: Machine.Effects.Action, scheduler: ActionScheduler) {
@@ -107,34 +109,40 @@ final class PendingAction<Machine: RoleMachine> {
     func fail(_ reason: String) { resume(with: .failure(Failure(description: reason))) }
     func abort() { resume(with: .failure(CancellationError())) }
 
-    fileprivate var isSuspended: Bool { continuation != nil }
-
     fileprivate func outcome() async throws -> Machine.Event.Outcome {
-        try await withTaskCancellationHandler {
-            try await withCheckedThrowingContinuation { continuation = $0 }
-        } onCancel: {
-            NodeLoop.assumeIsolated { isCancelled = true }
+        scheduler.runningTasks += 1
+        defer { scheduler.runningTasks -= 1 }
+        return try await withTaskExecutorPreference(LoopTaskExecutor.shared) {
+            try await withTaskCancellationHandler {
+                try await withCheckedThrowingContinuation { suspend($0) }
+            } onCancel: {
+                NodeLoop.assumeIsolated { isCancelled = true }
+            }
         }
     }
 
+    private func suspend(_ continuation: CheckedContinuation<Machine.Event.Outcome, any Error>) {
+        if let result { return continuation.resume(with: result) }
+        self.continuation = continuation
+        scheduler.runningTasks -= 1
+    }
+
     private func resume(with result: Result<Machine.Event.Outcome, any Error>) {
-        scheduler.hasRunnableTasks = true
-        continuation.take()?.resume(with: result)
+        self.result = result
+        guard let continuation = continuation.take() else { return }
+        scheduler.runningTasks += 1
+        continuation.resume(with: result)
     }
 }
 
 /// Runs the reconcilers' tasks between two steps of a simulation, so that a seed replays exactly.
-///
-/// This relies on ``NodeLoop`` running jobs in FIFO order, and on the tasks never leaving it.
 @NodeLoop
 final class ActionScheduler {
-    /// Whether a task was started or resumed since the last step.
-    fileprivate var hasRunnableTasks = false
+    /// Whether a reconciler has created a task. ``NodeLoop`` is FIFO, so that task starts within one yield.
+    fileprivate var hasNewTasks = false
+    /// The tasks that are about to wait for a ``PendingAction``, or are returning from one.
+    fileprivate var runningTasks = 0
     private var violation: (any Error)?
-    private var steps = 0
-
-    /// How often a simulation leaves the loop, which it shares with the other tests of the process.
-    private static let stepsPerTurn = 500
 
     /// Runs a callback of the reconciler, which cannot throw. ``endStep()`` throws its error.
     fileprivate func check(_ body: () throws -> Void) {
@@ -143,12 +151,20 @@ final class ActionScheduler {
 
     /// Returns when every task has ended or waits for a ``PendingAction``.
     func endStep() async throws {
-        while exchange(&hasRunnableTasks, with: false) {
-            // Unlike `Task.yield()`, this stays on the loop's thread.
-            await withCheckedContinuation { continuation in NodeLoop.enqueue { continuation.resume() } }
+        while exchange(&hasNewTasks, with: false) || runningTasks > 0 {
+            await withTaskExecutorPreference(LoopTaskExecutor.shared) { await Task.yield() }
         }
         if let violation { throw violation }
-        steps += 1
-        if steps.isMultiple(of: Self.stepsPerTurn) { await Task.yield() }
+    }
+}
+
+/// Keeps a task on the thread of ``NodeLoop``. By default, a task that resumes passes through the global thread pool
+/// before it returns to its actor, which is slow on a busy host.
+private final class LoopTaskExecutor: TaskExecutor {
+    static let shared = LoopTaskExecutor()
+
+    func enqueue(_ job: consuming ExecutorJob) {
+        let job = UnownedJob(job)
+        NodeLoop.eventLoop.execute { job.runSynchronously(on: self.asUnownedTaskExecutor()) }
     }
 }
