@@ -112,12 +112,12 @@ let package = Package(
         .target(
             name: "Config",
             dependencies: [
-                "APIModel", "ClusterCore", "Cryptography", "MariaDBClient", "Platform", "Proxy", "ReplicatedLog",
+                "APIModel", "Channels", "ClusterCore", "Cryptography", "MariaDBClient", "Platform", "ReplicatedLog",
                 "Statements", "WANLink", .product(name: "TOMLKit", package: "TOMLKit"),
             ], swiftSettings: strict),
         .target(name: "Jobs", dependencies: ["ClusterCore", "Platform"], swiftSettings: strict),
         .target(
-            name: "DataTransfer", dependencies: ["CLinux", "ClusterCore", "MariaDBClient", "Platform", "Probes"],
+            name: "DataTransfer", dependencies: ["CLinux", "CZstd", "ClusterCore", "MariaDBClient", "Platform"],
             swiftSettings: strict),
 
         // The commit path, and the view of the cluster. No module above it sees Raft.
@@ -125,7 +125,7 @@ let package = Package(
             name: "Replication",
             dependencies: [
                 "APIModel", "ClusterCore", "Config", "DataTransfer", "Jobs", "MariaDBClient", "MariaDBWire", "Platform",
-                "Probes", "Proxy", "ReplicatedLog", "WANLink", deques,
+                "Probes", "ReplicatedLog", "WANLink", deques,
             ], swiftSettings: strict),
 
         // The control plane that both backends share.
@@ -136,12 +136,12 @@ let package = Package(
                 "Replication",
             ], swiftSettings: strict),
         .target(
-            name: "Verification", dependencies: ["APIModel", "DataTransfer", "MariaDBClient", "Platform"],
+            name: "Verification", dependencies: ["APIModel", "DataTransfer", "Jobs", "MariaDBClient", "Platform"],
             swiftSettings: strict),
         .target(
             name: "Reconciler",
             dependencies: [
-                "APIModel", "ClusterCore", "Config", "Jobs", "MariaDBClient", "Orphans", "Platform", "Probes", "Proxy",
+                "APIModel", "ClusterCore", "Config", "Jobs", "MariaDBClient", "Orphans", "Platform", "Probes",
                 "ReplicatedLog", "Replication", "Verification", "WANLink",
             ], swiftSettings: strict),
 
@@ -149,40 +149,55 @@ let package = Package(
         .target(
             name: "MariaDBServer",
             dependencies: [
-                "APIModel", "CLinux", "CZstd", "ClusterCore", "Config", "DataTransfer", "MariaDBClient", "MariaDBWire",
-                "Orphans", "Platform", "Probes", "Proxy", "Reconciler", "ReplicatedLog", "Replication", "Statements",
+                "APIModel", "CLinux", "ClusterCore", "Config", "DataTransfer", "Jobs", "MariaDBClient", "MariaDBWire",
+                "Orphans", "Platform", "Probes", "Reconciler", "ReplicatedLog", "Replication", "Statements",
                 "Verification", "WANLink",
             ], swiftSettings: strict),
         .target(
             name: "Galera",
             dependencies: [
-                "APIModel", "CLinux", "CZstd", "ClusterCore", "Config", "DataTransfer", "MariaDBClient", "MariaDBWire",
-                "Orphans", "Platform", "Probes", "Proxy", "Reconciler", "ReplicatedLog", "Replication", "TLS",
-                "Verification", "WANLink",
+                "APIModel", "ClusterCore", "Config", "DataTransfer", "Jobs", "MariaDBClient", "MariaDBWire", "Orphans",
+                "Platform", "Probes", "Reconciler", "ReplicatedLog", "Replication", "TLS", "Verification", "WANLink",
             ], swiftSettings: strict),
 
         // Jobs that move data into or out of the cluster.
         .target(
             name: "Backups",
             dependencies: [
-                "APIModel", "CCurl", "ClusterCore", "Config", "Cryptography", "DataTransfer", "MariaDBClient",
+                "APIModel", "CCurl", "ClusterCore", "Config", "Cryptography", "DataTransfer", "Jobs", "MariaDBClient",
                 "MariaDBServer", "Platform", "Probes", "Reconciler", "ReplicatedLog", "Replication", "WANLink",
             ], swiftSettings: strict),
         .target(
             name: "Importer",
             dependencies: [
-                "APIModel", "ClusterCore", "Config", "Cryptography", "DataTransfer", "MariaDBClient", "MariaDBServer",
+                "APIModel", "ClusterCore", "Config", "Cryptography", "DataTransfer", "Jobs", "MariaDBClient",
                 "Platform", "Probes", "Reconciler", "ReplicatedLog", "Replication", "Statements", "WANLink",
+            ], swiftSettings: strict),
+
+        // Certificates, join tokens and API tokens.
+        .target(
+            name: "AccessControl",
+            dependencies: [
+                "API", "APIModel", "Channels", "ClusterCore", "Config", "Cryptography", "Jobs", "MariaDBClient",
+                "Platform", "Probes", "Proxy", "ReplicatedLog", "Replication", "TLS", "WANLink",
+            ], swiftSettings: strict),
+        // Routing for `wolfscale proxy`, which has no database of its own.
+        .target(
+            name: "StandaloneProxy",
+            dependencies: [
+                "API", "APIModel", "AccessControl", "ClusterCore", "Config", "Platform", "Probes", "Proxy", "WANLink",
+                .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
+                .product(name: "NIOHTTP1", package: "swift-nio"),
             ], swiftSettings: strict),
 
         // Connects the parts to a running node, or to a standalone proxy.
         .target(
             name: "Agent",
             dependencies: [
-                "API", "APIModel", "Backups", "Channels", "ClusterCore", "Config", "Cryptography", "Galera", "Importer",
-                "Jobs", "MariaDBClient", "MariaDBServer", "MariaDBWire", "Orphans", "Platform", "Probes", "Proxy",
-                "Reconciler", "ReplicatedLog", "Replication", "TLS", "Verification", "WANLink",
-                .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
+                "API", "APIModel", "AccessControl", "Backups", "Channels", "ClusterCore", "Config", "Cryptography",
+                "Galera", "Importer", "Jobs", "MariaDBClient", "MariaDBServer", "MariaDBWire", "Orphans", "Platform",
+                "Probes", "Proxy", "Reconciler", "ReplicatedLog", "Replication", "StandaloneProxy", "TLS",
+                "Verification", "WANLink", .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
                 .product(name: "UnixSignals", package: "swift-service-lifecycle"),
                 .product(name: "NIOHTTP1", package: "swift-nio"),
             ],
@@ -192,7 +207,7 @@ let package = Package(
         .executableTarget(
             name: "CLI",
             dependencies: [
-                "API", "APIModel", "Agent", "Backups", "ClusterCore", "Config", "Cryptography", "DataTransfer",
+                "API", "APIModel", "AccessControl", "Agent", "Backups", "ClusterCore", "Config", "Cryptography",
                 "Galera", "MariaDBClient", "MariaDBServer", "MariaDBWire", "Platform", "Probes", "ReplicatedLog",
                 "Replication", "WANLink", argumentParser,
             ],
@@ -206,8 +221,8 @@ let package = Package(
         .executableTarget(
             name: "Simulator",
             dependencies: [
-                "ClusterCore", "DiskSimulation", "MariaDBWire", "Proxy", "ReplicatedLog", "Statements", nioCore,
-                nioEmbedded, logging, argumentParser,
+                "ClusterCore", "DiskSimulation", "MariaDBWire", "Platform", "Proxy", "Reconciler", "ReplicatedLog",
+                "Statements", nioCore, nioEmbedded, logging, argumentParser,
             ], path: "Tests/Simulator", swiftSettings: strict),
         .testTarget(name: "SimulationTests", dependencies: ["Simulator"], swiftSettings: strict),
         .testTarget(
@@ -236,8 +251,8 @@ let package = Package(
         .testTarget(
             name: "ProxyTests",
             dependencies: [
-                "ClusterCore", "LabSupport", "MariaDBClient", "MariaDBWire", "Proxy", "Statements", "TLS", nioCore,
-                nioPosix, nioEmbedded,
+                "Channels", "ClusterCore", "LabSupport", "MariaDBClient", "MariaDBWire", "Proxy", "Statements", "TLS",
+                nioCore, nioPosix, nioEmbedded,
             ],
             swiftSettings: strict),
         .testTarget(
@@ -288,41 +303,56 @@ let package = Package(
         .testTarget(
             name: "MariaDBServerTests",
             dependencies: [
-                "APIModel", "ClusterCore", "Config", "DataTransfer", "Galera", "LabSupport", "MariaDBClient",
-                "MariaDBServer", "MariaDBWire", "Orphans", "Platform", "Probes", "ReplicatedLog",
+                "APIModel", "ClusterCore", "Config", "ControlPlaneSupport", "DataTransfer", "Galera", "LabSupport",
+                "MariaDBClient", "MariaDBServer", "MariaDBWire", "Orphans", "Platform", "Probes", "Reconciler",
+                "ReplicatedLog", "Replication",
             ], swiftSettings: strict),
         .testTarget(
             name: "GaleraTests",
             dependencies: [
-                "ClusterCore", "DataTransfer", "Galera", "LabSupport", "MariaDBClient", "MariaDBServer", "Platform",
-                "Probes", "Verification", "WANLink",
+                "APIModel", "ClusterCore", "ControlPlaneSupport", "DataTransfer", "Galera", "LabSupport",
+                "MariaDBClient", "Platform", "Probes", "Reconciler", "ReplicatedLog", "Replication", "Verification",
+                "WANLink",
             ], swiftSettings: strict),
         .testTarget(
             name: "BackupsTests",
             dependencies: [
-                "Backups", "ClusterCore", "Config", "Cryptography", "DataTransfer", "LabSupport", "MariaDBServer",
-                "Platform", "ReplicatedLog",
+                "APIModel", "Backups", "ClusterCore", "Config", "ControlPlaneSupport", "Cryptography", "DataTransfer",
+                "Jobs", "LabSupport", "MariaDBClient", "MariaDBServer", "Platform", "Probes", "Reconciler",
+                "ReplicatedLog", "Replication", "WANLink",
             ],
             swiftSettings: strict),
         .testTarget(
-            name: "ImporterTests", dependencies: ["ClusterCore", "DataTransfer", "Importer", "MariaDBServer"],
+            name: "ImporterTests",
+            dependencies: ["ClusterCore", "DataTransfer", "Importer", "LabSupport", "MariaDBClient", "Platform"],
             swiftSettings: strict
         ),
         .testTarget(
-            name: "VerificationTests", dependencies: ["DataTransfer", "MariaDBServer", "Verification"],
+            name: "VerificationTests",
+            dependencies: [
+                "APIModel", "ControlPlaneSupport", "DataTransfer", "Jobs", "MariaDBServer", "Platform", "Verification",
+            ],
+            swiftSettings: strict),
+        .testTarget(
+            name: "AccessControlTests",
+            dependencies: ["API", "AccessControl", "ClusterCore", "Config", "Platform", "WANLink"],
+            swiftSettings: strict),
+        .testTarget(
+            name: "StandaloneProxyTests",
+            dependencies: ["API", "APIModel", "ClusterCore", "Config", "Proxy", "StandaloneProxy"],
             swiftSettings: strict),
         .testTarget(
             name: "AgentTests",
             dependencies: [
-                "API", "APIModel", "Agent", "Backups", "ClusterCore", "Config", "Cryptography", "DataTransfer",
-                "Importer", "LabSupport", "MariaDBClient", "MariaDBServer", "MariaDBWire", "Orphans", "Platform",
-                "Probes", "Proxy", "ReplicatedLog", "Replication", "WANLink",
+                "API", "APIModel", "AccessControl", "Agent", "Backups", "ClusterCore", "Config", "Cryptography",
+                "DataTransfer", "Importer", "LabSupport", "MariaDBClient", "MariaDBServer", "MariaDBWire", "Orphans",
+                "Platform", "Probes", "Proxy", "ReplicatedLog", "Replication", "WANLink",
             ], swiftSettings: strict),
         .testTarget(
             name: "CLITests",
             dependencies: [
-                "API", "APIModel", "Agent", "CLI", "ClusterCore", "Config", "DataTransfer", "LabSupport", "Platform",
-                "Probes", "Replication", "Verification", "WANLink",
+                "API", "APIModel", "AccessControl", "CLI", "ClusterCore", "Config", "DataTransfer", "LabSupport",
+                "Platform", "Probes", "Replication", "Verification", "WANLink",
             ], swiftSettings: strict),
         .testTarget(
             name: "LabTests", dependencies: ["ClusterCore", "LabSupport", "MariaDBClient"],

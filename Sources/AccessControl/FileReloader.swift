@@ -53,7 +53,7 @@ package final class FileReloader {
         jobs.makeJob("reloading files").start { [self] in
             while true {
                 try await clock.sleep(for: Self.pollInterval)
-                await poll(isForced: Hangup.take())
+                await poll(isForced: ReloadSignal.take())
             }
         }
     }
@@ -97,7 +97,7 @@ package final class FileReloader {
 }
 
 /// Catches SIGHUP, which requests a reload of certificates and keys.
-package enum Hangup {
+package enum ReloadSignal {
     private static let isPending = Atomic(false)
 
     /// Installs the handler, so that SIGHUP no longer terminates the process.

@@ -37,7 +37,7 @@ package final class MemberCertificate: NodeComponent {
 
     private var files: TLSFiles { configuration.tlsFiles }
 
-    package var issuer: CertificateEnrolment { .init(files: files, threads: threads, clock: clock, logger: logger) }
+    package var issuer: CertificateIssuer { .init(files: files, threads: threads, clock: clock, logger: logger) }
 
     func start(_ reloader: FileReloader) {
         reloader.watch("certificates", files: [files.ca, files.certificate, files.privateKey]) { [self] in

@@ -87,7 +87,7 @@ package final class Import: NodeComponent {
         let administration = database.login
         let account = ImportAccount(administration)
         try await runner().run { session throws(SQLError) in try account.create(session) }
-        let password = try SealedText.open(state.record.source.sealedPassword, key: identity.clusterSecret)
+        let password = try EncryptedText.open(state.record.source.sealedPassword, key: identity.clusterSecret)
         let worker = ImportWorker(
             ImportWorker.Settings(
                 cluster: account.login, administration: administration,
@@ -175,7 +175,7 @@ package final class Import: NodeComponent {
         let source = ImportSource(
             host: address.host, port: address.port, user: user, usesTLS: request.usesTLS == true,
             scope: ImportScope(databases: request.databases.map { Set($0) }),
-            sealedPassword: SealedText.seal(password, key: identity.clusterSecret))
+            sealedPassword: EncryptedText.seal(password, key: identity.clusterSecret))
         let administration = database.login
         let new = try await BlockingThread.run("import-check") {
             try ImportSubprocesses.check()
@@ -231,7 +231,7 @@ package final class Import: NodeComponent {
         let notes = try await BlockingThread.run("import-abort") {
             var notes: [String] = []
             do {
-                let login = source.login(password: try SealedText.open(source.sealedPassword, key: key))
+                let login = source.login(password: try EncryptedText.open(source.sealedPassword, key: key))
                 if state.record.hasClosedSource {
                     try ImportSource.reopen(state.record, login)
                 } else {
@@ -295,7 +295,7 @@ private struct ImportAccount: Sendable {
 }
 
 /// Encrypts a secret, so that it can be stored in a table that others can read.
-enum SealedText {
+enum EncryptedText {
     static func seal(_ text: String, key: [UInt8]) -> String {
         Data(SealingKey(Digest.sha256(key)).seal(Array(text.utf8))).base64EncodedString()
     }

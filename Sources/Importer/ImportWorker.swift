@@ -1,7 +1,7 @@
 import ClusterCore
+import DataTransfer
 import Foundation
 import MariaDBClient
-import MariaDBServer
 import Platform
 import Synchronization
 
@@ -104,7 +104,7 @@ final class ImportWorker: Sendable {
         let firstFile = try source.query("SHOW BINARY LOGS").rows.first?[0] ?? ""
         let stream = try SourceBinlogStream(programs, from: state.position, firstFile: firstFile)
         defer { stream.close() }
-        var parser = SourceLogParser()
+        var parser = BinlogTextParser()
         let administrator = try SQLSession(settings.administration)
         defer { administrator.close() }
         var applier = SourceBinlogApplier(

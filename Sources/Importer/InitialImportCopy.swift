@@ -55,7 +55,7 @@ struct InitialImportCopy {
         defer { writer.close() }
         try snapshot.query("SET SESSION character_set_results = binary")
         for table in tables {
-            let reader = TableRows(schema: table.schema, name: table.name, isVersioned: false)
+            let reader = TableRowReader(schema: table.schema, name: table.name, isVersioned: false)
             try reader.read(snapshot, into: table.quoted) { statement in
                 try writer.write(statement)
                 progress.update { $0.copiedBytes += UInt64(statement.count) }
@@ -197,7 +197,7 @@ struct SchemaObjectImporter {
         try ImportStateTable.requireLeader(cluster)
     }
 
-    private var reader: ObjectReader { ObjectReader(source: source, includes: scope.includes, note: note) }
+    private var reader: SchemaObjectReader { SchemaObjectReader(source: source, includes: scope.includes, note: note) }
 
     func copyAll() throws(SQLError) {
         var items: [DatabaseObject] = []
@@ -209,12 +209,12 @@ struct SchemaObjectImporter {
             }
         }
         items += try reader.programs()
-        try ObjectWriter(cluster: cluster, note: note).create(items)
+        try SchemaObjectWriter(cluster: cluster, note: note).create(items)
     }
 
     /// Creates the source's scheduled events, which then start to run in the cluster.
     func copyEvents() throws(SQLError) {
-        try ObjectWriter(cluster: cluster, note: note).create(try reader.events())
+        try SchemaObjectWriter(cluster: cluster, note: note).create(try reader.events())
     }
 
     private func note(_ name: String, _ error: SQLError) {

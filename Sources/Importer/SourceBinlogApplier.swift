@@ -1,6 +1,6 @@
 import ClusterCore
+import DataTransfer
 import MariaDBClient
-import MariaDBServer
 
 /// Applies the source's transactions on the leader, as an ordinary client.
 ///
@@ -54,7 +54,7 @@ struct SourceBinlogApplier {
     /// Whether all received transactions are committed, and none is partly applied.
     var isClean: Bool { pending == 0 && group == nil }
 
-    mutating func apply(_ step: SourceLogParser.Step) throws(ImportError) {
+    mutating func apply(_ step: BinlogTextParser.Step) throws(ImportError) {
         switch step {
         case .begin(let gtid, let isDefinition):
             // A DDL statement commits implicitly, so flush the open batch first.

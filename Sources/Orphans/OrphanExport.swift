@@ -75,7 +75,7 @@ package struct OrphanExport: Sendable, Codable {
 
 /// Copies the end of a server's binlog to files over a replication connection. That works whatever the server's
 /// release, file locations and binlog encryption.
-package final class OrphanReader: @unchecked Sendable {  // all state is confined to the event loop of its source
+package final class OrphanBinlogDumper: @unchecked Sendable {  // all state is confined to the event loop of its source
     private let skipped: GTIDPosition
     private let ended: EventLoopPromise<Void>
     private var writer: BinlogFileWriter
@@ -96,7 +96,7 @@ package final class OrphanReader: @unchecked Sendable {  // all state is confine
         // The reader gets its own event loop, because it blocks on disk writes.
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         let loop = group.next()
-        let reader = OrphanReader(directory: directory, skipped: skipped, ended: loop.makePromise())
+        let reader = OrphanBinlogDumper(directory: directory, skipped: skipped, ended: loop.makePromise())
         do {
             let source = try await BinlogSource.connect(configuration, on: loop, delegate: reader).get()
             try await reader.ended.futureResult.get()
@@ -115,7 +115,7 @@ package final class OrphanReader: @unchecked Sendable {  // all state is confine
     }
 }
 
-extension OrphanReader: BinlogSourceDelegate {
+extension OrphanBinlogDumper: BinlogSourceDelegate {
     package func binlogSource(_ source: BinlogSource, captured transactions: [CapturedTransaction]) {
         for transaction in transactions where transaction.events.readableBytes > 0 && !skipped.covers(transaction.gtid)
         {
@@ -132,7 +132,7 @@ extension OrphanReader: BinlogSourceDelegate {
     }
 
     package func binlogSourceClosed(_ source: BinlogSource, error: BinlogSourceError?) {
-        ended.fail(error ?? ControlError.wrongState("the connection for the export was closed"))
+        ended.fail(error ?? ServerControlError.wrongState("the connection for the export was closed"))
     }
 }
 

@@ -97,12 +97,12 @@ enum ReplayScript {
         let temporary = path + ".new"
         try DurableFile.write("", to: temporary)
         guard let output = fopen(temporary, "we")
-        else { throw ControlError.commandFailed("cannot write \(temporary)") }
+        else { throw ServerControlError.commandFailed("cannot write \(temporary)") }
         if !digests.isEmpty { fputs(OrphanLedger.applied.definitions.map { $0 + ";\n" }.joined(), output) }
         copy(input, to: output, digests)
         let isComplete = ferror(input) == 0 && ferror(output) == 0
         guard fclose(output) == 0, isComplete else {
-            throw ControlError.commandFailed("cannot write \(path): \(String(cString: strerror(errno)))")
+            throw ServerControlError.commandFailed("cannot write \(path): \(String(cString: strerror(errno)))")
         }
         try DurableFile.publish(temporary, as: path)
     }

@@ -121,7 +121,7 @@ package struct OrphanSender {
     private func ask(_ transfer: OrphanTransfer) async throws -> OrphanTransfer.Answer? {
         let leader = environment.cluster.leaderMember?.id ?? "the leader"
         let request = PeerRequest.orphans(id: environment.identity.nodeID, transfer)
-        switch try await environment.peers.askLeader(request, within: OrphanIntake.chunkTimeMax).get() {
+        switch try await environment.peers.askLeader(request, within: OrphanReceiver.chunkTimeMax).get() {
         case .orphans(let answer): return answer
         case .refused(let reason) where reason.contains("does not know the request"): return nil
         case .refused(let reason), .tryLater(let reason): throw AgentError("\(leader) answers: \(reason)")

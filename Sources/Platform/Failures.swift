@@ -38,7 +38,7 @@ package struct Check: Encodable, Equatable {
 }
 
 /// A failure to start, stop or reconfigure a MariaDB server. The text includes the remedy.
-package enum ControlError: Error, CustomStringConvertible, Equatable {
+package enum ServerControlError: Error, CustomStringConvertible, Equatable {
     case cannotStart(String)
     /// The server refuses to start in the role of a replica (MDEV-33465: the tail of its binlog can't be undone).
     case refusesReplicaRole(String)

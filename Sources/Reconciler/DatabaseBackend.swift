@@ -85,7 +85,7 @@ package protocol DatabaseBackend: LogApplier {
     var orphans: OrphanExport? { get }
     /// A forced recovery is discarding the tail of this node's log, which is saved in `export`.
     func logAbandoned(_ export: OrphanExport)
-    var comparison: (any RowComparison)? { get }
+    var comparison: (any VerificationBackend)? { get }
     var jobDatabase: (any JobDatabase)? { get }
     var serverRepair: (any ServerRepair)? { get }
     var siteRepair: (any SiteRepair)? { get }
@@ -180,7 +180,7 @@ extension DatabaseBackend {
 
     package var orphans: OrphanExport? { nil }
     package func logAbandoned(_ export: OrphanExport) {}
-    package var comparison: (any RowComparison)? { nil }
+    package var comparison: (any VerificationBackend)? { nil }
     package var jobDatabase: (any JobDatabase)? { nil }
     package var serverRepair: (any ServerRepair)? { nil }
     package var siteRepair: (any SiteRepair)? { nil }

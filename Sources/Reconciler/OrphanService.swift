@@ -16,7 +16,7 @@ import Replication
 package final class OrphanService: NodeComponent {
     package let environment: NodeEnvironment
     private let backend: any DatabaseBackend
-    private let intake = OrphanIntake()
+    private lazy var intake = OrphanReceiver(clock: clock)
     private var isBusy = false
     private lazy var rejoining = jobs.makeJob("rejoin")
 

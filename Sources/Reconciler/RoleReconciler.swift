@@ -101,7 +101,7 @@ package final class RoleReconciler<Machine: RoleMachine> {
         if let handOver = effects.handOver { executor.handOver(to: handOver.target) }
     }
 
-    private func begin(_ order: RoleOrder<Machine.Effects.Action>, on executor: any RoleExecutor<Machine>) {
+    private func begin(_ order: RoleActionRequest<Machine.Effects.Action>, on executor: any RoleExecutor<Machine>) {
         cancelAction()
         logger.debug("database: \(order.action)", metadata: ["order": "\(order.id)"])
         action = Task {

@@ -32,7 +32,7 @@ enum DefinitionQueries {
 
     static func accounts(except users: [String]) -> [Select] {
         let owner = SystemTable.accountOwner
-        let names = users.map(TableRange.literal)
+        let names = users.map(TableNameRange.literal)
         let condition = names.isEmpty ? "TRUE" : "User NOT IN (\(names.joined(separator: ", ")))"
         func part(_ name: String, _ text: String, _ table: String, _ more: String = "TRUE") -> Select {
             let source = "mysql.\(table) WHERE \(condition) AND \(more)"
@@ -100,22 +100,22 @@ enum DefinitionQueries {
     static let databases: [Select] = [
         (
             "CONCAT('database ', SCHEMA_NAME)", "CONCAT_WS(' ', DEFAULT_COLLATION_NAME, SCHEMA_COMMENT)",
-            "information_schema.SCHEMATA WHERE SCHEMA_NAME \(TableRange.isOrdinary)"
+            "information_schema.SCHEMATA WHERE SCHEMA_NAME \(TableNameRange.isOrdinary)"
         ),
         (
             "CONCAT('trigger ', TRIGGER_SCHEMA, '.', TRIGGER_NAME)",
             """
             CONCAT_WS('\\n', ACTION_TIMING, EVENT_MANIPULATION, EVENT_OBJECT_TABLE, ACTION_ORDER, DEFINER, SQL_MODE, \
             CHARACTER_SET_CLIENT, COLLATION_CONNECTION, DATABASE_COLLATION, ACTION_STATEMENT)
-            """, "information_schema.TRIGGERS WHERE TRIGGER_SCHEMA \(TableRange.isOrdinary)"
+            """, "information_schema.TRIGGERS WHERE TRIGGER_SCHEMA \(TableNameRange.isOrdinary)"
         ),
     ]
 
     // MARK: Tables
 
-    static func sequence(_ name: TableRange.Name) -> Select {
+    static func sequence(_ name: TableNameRange.Name) -> Select {
         (
-            TableRange.literal("table \(name.description): sequence"),
+            TableNameRange.literal("table \(name.description): sequence"),
             """
             CONCAT_WS(' ', 'START', start_value, 'INCREMENT', increment, 'MINVALUE', minimum_value, \
             'MAXVALUE', maximum_value, 'CACHE', cache_size, IF(cycle_option, 'CYCLE', NULL))
@@ -123,7 +123,7 @@ enum DefinitionQueries {
         )
     }
 
-    static func tables(_ range: TableRange) -> [Select] {
+    static func tables(_ range: TableNameRange) -> [Select] {
         let name = "'table ', TABLE_SCHEMA, '.', TABLE_NAME"
         func source(_ table: String) -> String { "information_schema.\(table) WHERE \(range.condition())" }
         return [
@@ -195,7 +195,7 @@ enum DefinitionQueries {
 extension DefinitionScope {
     /// The scopes that cover a whole server, except for the options of sequences.
     static let all: [DefinitionScope] = [
-        .accounts(except: []), .routines, .databases, .tables(TableRange()),
+        .accounts(except: []), .routines, .databases, .tables(TableNameRange()),
     ]
 
     /// Whether these definitions live in system tables, which the checksum statement locks. Other definitions can
@@ -208,7 +208,7 @@ extension DefinitionScope {
     }
 
     /// Groups the buckets of these checksums so that each group has at most `limit` definitions, or one bucket.
-    package static func batches(of sums: some Sequence<TableCheck>, limit: Int) -> [[Int]] {
+    package static func batches(of sums: some Sequence<ChecksumResult>, limit: Int) -> [[Int]] {
         let sizes = Dictionary(
             sums.compactMap { sum in Int(sum.item).map { ($0, Int(sum.rows) ?? 0) } }, uniquingKeysWith: max)
         var batches: [[Int]] = []

@@ -62,7 +62,7 @@ package struct ServerDefinitions: Sendable, Equatable {
     }
 
     /// Parses the definitions that ``DefinitionScope/list(_:run:)`` returns.
-    package init(_ checks: some Sequence<TableCheck>) {
+    package init(_ checks: some Sequence<ChecksumResult>) {
         self.init()
         for check in checks.sorted(by: { $0.item < $1.item }) {
             let parts = check.item.split(separator: "\n", maxSplits: 1, omittingEmptySubsequences: false)
@@ -92,9 +92,9 @@ extension ServerDefinitions.Difference {
     private static let shownMax = 200
 
     /// The difference as `GET /status` reports it, without secrets.
-    package func reported(at id: String, reference: String = "the leader") -> VerificationStatus.Definition {
+    package func reported(at id: String, reference: String = "the leader") -> VerificationStatus.SchemaDifference {
         func shown(_ text: String?) -> String? { isSecret ? text.map { _ in "" } : text }
-        return VerificationStatus.Definition(
+        return VerificationStatus.SchemaDifference(
             node: id, name: name, leader: shown(leader), member: shown(member),
             text: description(at: id, reference: reference))
     }

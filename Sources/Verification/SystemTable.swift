@@ -117,7 +117,7 @@ package struct SystemTable: Sendable {
     /// nothing there.
     func deletion(of object: String, except keys: [String]) -> String {
         let list = keys.map { "'\($0)'" }.joined(separator: ", ")
-        return "DELETE FROM mysql.\(name) WHERE \(owner) = \(TableRange.literal(object))"
+        return "DELETE FROM mysql.\(name) WHERE \(owner) = \(TableNameRange.literal(object))"
             + (keys.isEmpty ? "" : " AND \(rowKey) NOT IN (\(list))")
     }
 

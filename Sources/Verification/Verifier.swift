@@ -6,17 +6,17 @@ import Platform
 
 /// A backend's implementation of `wolfscale verify`, which compares the primary's data with that of the other members.
 @NodeLoop
-package protocol RowComparison: AnyObject, Sendable {
+package protocol VerificationBackend: AnyObject, Sendable {
     var verifier: Verifier { get }
     func begin(_ request: VerificationRequest) throws(AdministrationError) -> VerificationStatus
 }
 
-extension RowComparison {
+extension VerificationBackend {
     package var status: VerificationStatus { verifier.status }
     package func cancel() -> VerificationStatus { verifier.cancel() }
 
     /// Adopts the status that the leader reports, so that its findings survive a change of leader.
-    package func heard(_ other: VerificationStatus?) { if let other, !verifier.isRunning { verifier.status = other } }
+    package func adopt(_ other: VerificationStatus?) { if let other, !verifier.isRunning { verifier.status = other } }
 }
 
 /// Runs one verification at a time, and collects its findings.
@@ -46,7 +46,7 @@ package final class Verifier {
     ///
     /// - Parameter definitions: The initial value in the status, where nil means that definitions were not compared.
     package func start(
-        definitions: [VerificationStatus.Definition]? = nil, _ work: @escaping Job.Work,
+        definitions: [VerificationStatus.SchemaDifference]? = nil, _ work: @escaping Job.Work,
         onFailure: @escaping Job.FailureHandler
     ) {
         let fresh = VerificationStatus(
@@ -82,7 +82,7 @@ package final class Verifier {
         if !status.skipped.contains(text), status.skipped.count < Self.listedMax { status.skipped.append(text) }
     }
 
-    package func record(_ definitions: [VerificationStatus.Definition]) {
+    package func record(_ definitions: [VerificationStatus.SchemaDifference]) {
         let all = (status.definitions ?? []) + definitions
         if all.count > Self.listedMax { skip("more definitions differ than are listed") }
         status.definitions = Array(all.prefix(Self.listedMax))

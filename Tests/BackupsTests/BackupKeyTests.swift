@@ -31,7 +31,7 @@ import Testing
 
     @Test func aNewDestinationIsEncryptedAtOnceAndRefusesPlainObjects() throws {
         #expect(try claim([new], other: []).currentKey == new.id)
-        try SealedStore(store: S3Store(client: bucket.client())).put("forged", [1])
+        try EncryptingBackupStore(store: S3Store(client: bucket.client())).put("forged", [1])
         #expect(throws: BackupError.self) { try claim([new], other: [new]).store.get("forged") }
     }
 

@@ -66,7 +66,7 @@ import WANLink
         } _: { cluster in
             let leader = try await cluster.startServers()
             let follower = try #require(cluster.nodes.first { $0 !== leader })
-            let coordinator = BackupRota(leader.environment)
+            let coordinator = BackupCoordinator(leader.environment)
             leader.onReconcile = coordinator.runPeriodicTasks
             @NodeLoop func reportBackup(_ id: String) async {
                 follower.onReport = { report in
@@ -91,7 +91,7 @@ import WANLink
     let clock: VirtualClock
     let folder: String
     let database: FakeJobDatabase
-    let coordinator: BackupRota
+    let coordinator: BackupCoordinator
     let service: BackupService
 
     static func with(_ test: @NodeLoop (BackupHost) async throws -> Void) async throws {
@@ -105,7 +105,7 @@ import WANLink
             let node = try await cluster.startServers()
             // The node stays leader without Raft's timer, whose ticks would take most of the test's time.
             node.consensus.stop()
-            let (database, coordinator) = (FakeJobDatabase(), BackupRota(node.environment))
+            let (database, coordinator) = (FakeJobDatabase(), BackupCoordinator(node.environment))
             let service = try #require(BackupService(node.environment, database, coordinator))
             coordinator.own = service
             try await test(
@@ -143,8 +143,8 @@ import WANLink
 
     func openBackupCopy(isSpooled: Bool) -> CopyStream {
         let messages: [CopyMessage] = [
-            .begin(CopyBeginning(dataBytes: 3, version: "11.4.5")), .data([1, 2, 3]),
-            failure.map { .failed(reason: $0) } ?? .end(CopyEnd(wasPrimary: true)),
+            .begin(CopyHeader(dataBytes: 3, version: "11.4.5")), .data([1, 2, 3]),
+            failure.map { .failed(reason: $0) } ?? .end(CopyTrailer(wasPrimary: true)),
         ]
         do {
             let (donor, receiver) = try Descriptor.socketPair()

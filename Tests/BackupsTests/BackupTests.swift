@@ -11,10 +11,12 @@ import Testing
 
 @Suite struct BackupTests {
     @Test func theLogGoesOnWithoutAGapFromTheOldestCopy() {
-        func piece(_ first: UInt64, _ last: UInt64) -> LogPiece { LogPiece(era: 1, first: LSN(first), last: LSN(last)) }
+        func piece(_ first: UInt64, _ last: UInt64) -> ArchivedLogPiece {
+            ArchivedLogPiece(era: 1, first: LSN(first), last: LSN(last))
+        }
         let pieces = [piece(11, 20), piece(31, 40)]
         func next(_ copies: [UInt64], log: UInt64) -> UInt64? {
-            LogPiece.continuation(of: pieces, from: copies.map { LSN($0) }, log: LSN(log))?.rawValue
+            ArchivedLogPiece.continuation(of: pieces, from: copies.map { LSN($0) }, log: LSN(log))?.rawValue
         }
         #expect(next([10, 25], log: 1) == 20, "a new copy begins behind what is stored")
         #expect(next([10, 30], log: 22) == 40, "what is missing after the first copy was purged")
@@ -42,13 +44,13 @@ import Testing
 
     @Test func theLogReachesToTheFirstGap() {
         let pieces = [(1, 5), (11, 20), (4, 10), (22, 30)].map {
-            LogPiece(era: 0, first: LSN(UInt64($0.0)), last: LSN(UInt64($0.1)))
+            ArchivedLogPiece(era: 0, first: LSN(UInt64($0.0)), last: LSN(UInt64($0.1)))
         }
-        #expect(LogPiece.end(of: pieces, from: LSN(0)) == LSN(20))
-        #expect(LogPiece.end(of: pieces, from: LSN(21)) == LSN(30))
-        #expect(LogPiece.end(of: [], from: LSN(7)) == LSN(7))
-        for piece in pieces { #expect(LogPiece(name: piece.name) == piece) }
-        #expect(LogPiece(name: "log/1-2") == nil && LogPiece(name: "log/0-9-3") == nil)
+        #expect(ArchivedLogPiece.end(of: pieces, from: LSN(0)) == LSN(20))
+        #expect(ArchivedLogPiece.end(of: pieces, from: LSN(21)) == LSN(30))
+        #expect(ArchivedLogPiece.end(of: [], from: LSN(7)) == LSN(7))
+        for piece in pieces { #expect(ArchivedLogPiece(name: piece.name) == piece) }
+        #expect(ArchivedLogPiece(name: "log/1-2") == nil && ArchivedLogPiece(name: "log/0-9-3") == nil)
     }
 
     @Test func aMomentOfAbsenceChangesNobodysTurn() {
@@ -64,18 +66,18 @@ import Testing
         #expect(BackupAssignment.choose([], current: nil) == nil)
     }
 
-    private func withStore(_ body: (FolderStore) throws -> Void) throws {
+    private func withStore(_ body: (FolderBackupStore) throws -> Void) throws {
         let folder = FileManager.default.temporaryDirectory.path + "/wolfscale-store-\(UUID().uuidString)"
         try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
         defer { try? FileManager.default.removeItem(atPath: folder) }
-        try body(FolderStore(folder))
+        try body(FolderBackupStore(folder))
     }
 
     @Test func objectsAreReadBackAndDamageIsFound() throws {
         try withStore { folder in
             let secret = MasterKey(secret: "one")
             for key in [nil, secret] {
-                let store = SealedStore(store: folder, keys: [secret], writeKey: key)
+                let store = EncryptingBackupStore(store: folder, keys: [secret], writeKey: key)
                 try store.put("a/b", [1, 2, 3])
                 #expect(try store.get("a/b") == [1, 2, 3])
                 #expect(try store.list("a/") == ["a/b"])
@@ -108,7 +110,9 @@ import Testing
         let files = FileManager.default
         let folder = files.temporaryDirectory.path + "/wolfscale-store-\(UUID().uuidString)"
         defer { for path in [folder, folder + ".away"] { try? files.removeItem(atPath: path) } }
-        func open() throws -> BackupCatalog { try BackupCatalog(FolderStore(folder, marker: BackupCatalog.ownerName)) }
+        func open() throws -> BackupCatalog {
+            try BackupCatalog(FolderBackupStore(folder, marker: BackupCatalog.ownerName))
+        }
         let owner = BackupCatalog.Owner(id: "a", name: "shop")
         #expect(throws: BackupError.self) { try open() }
         #expect(!files.fileExists(atPath: folder))
@@ -116,7 +120,7 @@ import Testing
         try files.createDirectory(atPath: folder, withIntermediateDirectories: true)
         var catalog = try open()
         try catalog.claim(for: owner)
-        let piece = LogPiece(era: 0, first: LSN(1), last: LSN(2))
+        let piece = ArchivedLogPiece(era: 0, first: LSN(1), last: LSN(2))
         try catalog.put(piece, [1])
         try files.moveItem(atPath: folder, toPath: folder + ".away")
         try files.createDirectory(atPath: folder, withIntermediateDirectories: true)
@@ -158,17 +162,17 @@ import Testing
     @Test func anOutageOfTheStoreDoesNotEndACopy() throws {
         // Pieces are compressed.
         let piece = (0..<1 << 20).map { _ in UInt8.random(in: 0 ... .max) }
-        var bytes = try CopyCodec.encode(.begin(CopyBeginning(dataBytes: 5, version: "")))
+        var bytes = try CopyCodec.encode(.begin(CopyHeader(dataBytes: 5, version: "")))
         for _ in 0..<40 { bytes += try CopyCodec.encode(.data(piece)) }
-        bytes += try CopyCodec.encode(.end(CopyEnd(wasPrimary: false)))
+        bytes += try CopyCodec.encode(.end(CopyTrailer(wasPrimary: false)))
         let store = FlakyStore()
-        func receive(_ retry: StoreRetry) throws -> StoredCopy.Size {
-            try StoredCopy(store: store, folder: "copy/").receive(from: Stream(bytes), retry: retry) { _ in }
+        func receive(_ retry: BackupStoreRetry) throws -> StoredBaseBackup.Size {
+            try StoredBaseBackup(store: store, folder: "copy/").receive(from: Stream(bytes), retry: retry) { _ in }
         }
-        let content = try receive(StoreRetry(for: .seconds(60), firstPause: .milliseconds(1)))
+        let content = try receive(BackupStoreRetry(for: .seconds(60), firstPause: .milliseconds(1)))
         #expect(content.parts > 1 && store.objects.withLock { $0.values.map(\.count).reduce(0, +) } == bytes.count)
-        #expect(throws: BackupError.self) { try receive(StoreRetry(for: .zero)) }
-        let cancelled = StoreRetry(for: .seconds(60))
+        #expect(throws: BackupError.self) { try receive(BackupStoreRetry(for: .zero)) }
+        let cancelled = BackupStoreRetry(for: .seconds(60))
         cancelled.cancel()
         #expect(throws: CancellationError.self) { try receive(cancelled) }
     }
@@ -212,7 +216,7 @@ import Testing
             let catalog = try BackupCatalog(folder)
             for id in ["20260101-000000", "20260102-000000"] {
                 try folder.put("copies/\(id)/000001", [1])
-                var content = StoredCopy.Size()
+                var content = StoredBaseBackup.Size()
                 content.parts = 1
                 try catalog.finish(
                     BackupRecord(
@@ -230,7 +234,7 @@ import Testing
             #expect(try catalog.inventory().copies.count == 2)
             // Without its log, the other one is no backup.
             #expect(throws: BackupError.self) { try catalog.delete("20260102-000000", evenTheLast: false) }
-            try catalog.put(LogPiece(era: 0, first: LSN(2), last: LSN(2)), [])
+            try catalog.put(ArchivedLogPiece(era: 0, first: LSN(2), last: LSN(2)), [])
             try catalog.delete("20260102-000000", evenTheLast: false)
             #expect(throws: BackupError.self) { try catalog.delete("20260101-000000", evenTheLast: false) }
             try catalog.delete("20260101-000000", evenTheLast: true)

@@ -17,7 +17,7 @@ import Testing
         let folder = FileManager.default.temporaryDirectory.path + "/wolfscale-restore-\(UUID().uuidString)"
         try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
         defer { try? FileManager.default.removeItem(atPath: folder) }
-        var catalog = try BackupCatalog(FolderStore(folder))
+        var catalog = try BackupCatalog(FolderBackupStore(folder))
         try catalog.claim(for: BackupCatalog.Owner(id: "a", name: "shop"))
         try body(catalog)
     }
@@ -33,7 +33,7 @@ import Testing
                 appendedMs: UInt64(time(Double(lsn) * 10).timeIntervalSince1970 * 1_000))
             bytes += Array(batch.bytes.readableBytesView)
         }
-        try catalog.put(LogPiece(era: 0, first: LSN(range.lowerBound), last: LSN(range.upperBound)), bytes)
+        try catalog.put(ArchivedLogPiece(era: 0, first: LSN(range.lowerBound), last: LSN(range.upperBound)), bytes)
     }
 
     /// A copy that was begun at entry `position`, and may hold what came until `end`.
@@ -70,7 +70,7 @@ import Testing
             // Before the end of the first copy, and after the last write.
             for seconds in [49.0, 301] { #expect(throws: RestorePoint.NotRestorable.self) { try point(seconds) } }
             // While nobody writes, the member that makes the backups says so.
-            try catalog.put(StoredLogEnd(era: 0, lsn: LSN(30), time: time(400)))
+            try catalog.put(ArchivedLogEnd(era: 0, lsn: LSN(30), time: time(400)))
             #expect(try point(399) == (15, 30))
         }
     }
@@ -89,7 +89,7 @@ import Testing
             }
             #expect(error?.isNewer == false)
             for near in [120.0, 220] {
-                #expect(error?.description.contains(Moment.show(time(near))) == true, "\(error as Any)")
+                #expect(error?.description.contains(RestoreTimeFormat.show(time(near))) == true, "\(error as Any)")
             }
             #expect(throws: RestorePoint.NotRestorable.self) {
                 try RestorePoint.find(.gtid(GTID(domain: 0, server: 1, sequence: 15)), in: catalog)
@@ -102,7 +102,7 @@ import Testing
         try withCatalog { catalog in
             try store(copy: 3, 3, in: catalog)
             try store(4...12, in: catalog)
-            try catalog.put(StoredLogEnd(era: 0, lsn: LSN(20), time: time(200)))
+            try catalog.put(ArchivedLogEnd(era: 0, lsn: LSN(20), time: time(200)))
             let error = #expect(throws: RestorePoint.NotRestorable.self) { try RestorePoint.find(.latest, in: catalog) }
             #expect(error?.description.contains("--allow-incomplete") == true)
             #expect(try RestorePoint.find(.latestAvailable, in: catalog).end == LSN(12))
@@ -112,7 +112,9 @@ import Testing
     @Test func timesAreReadAsPeopleWriteThem() throws {
         let zone = try #require(TimeZone(identifier: "Europe/Berlin"))
         let now = try #require(Date(iso8601: "2026-07-17T15:00:00Z"))
-        func read(_ text: String) throws -> String { try Moment.read(text, now: now, zone: zone).formatted(.iso8601) }
+        func read(_ text: String) throws -> String {
+            try RestoreTimeFormat.read(text, now: now, zone: zone).formatted(.iso8601)
+        }
         #expect(try read("14:05") == "2026-07-17T12:05:00Z")
         #expect(try read("9:05:07") == "2026-07-17T07:05:07Z")
         #expect(try read("2026-01-17 14:05") == "2026-01-17T13:05:00Z")
@@ -122,12 +124,12 @@ import Testing
         for text in ["17:01", "2026-03-29 02:30", "25:00", "2026-02-30 10:00", "14", "yesterday", ""] {
             #expect(throws: CommandFailure.self) { try read(text) }
         }
-        #expect(Moment.show(now, zone: zone).hasSuffix("(2026-07-17T15:00:00Z)"))
-        #expect(Moment.show(now, zone: .gmt) == "2026-07-17T15:00:00Z")
+        #expect(RestoreTimeFormat.show(now, zone: zone).hasSuffix("(2026-07-17T15:00:00Z)"))
+        #expect(RestoreTimeFormat.show(now, zone: .gmt) == "2026-07-17T15:00:00Z")
     }
 
     @Test func aScratchServerLeavesTheMemoryToTheLiveOne() {
-        let options = ScratchOptions.make(
+        let options = ScratchServerOptions.make(
             from: [
                 "innodb_page_size=8K", "innodb-buffer-pool-size=100G", "loose_innodb_buffer_pool_chunk_size=1G",
                 "large-pages",

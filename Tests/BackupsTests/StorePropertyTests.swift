@@ -85,7 +85,7 @@ private struct BackupHistory {
         try put(stored + 1...last, in: catalog)
         // A member whose turn is over may store some of the same entries.
         if last > stored + 2, chance(40) { try put(stored + 2...last - 1, in: catalog) }
-        try catalog.put(StoredLogEnd(era: 0, lsn: LSN(last), time: Date(timeIntervalSince1970: Double(last))))
+        try catalog.put(ArchivedLogEnd(era: 0, lsn: LSN(last), time: Date(timeIntervalSince1970: Double(last))))
         stored = last
     }
 
@@ -96,7 +96,7 @@ private struct BackupHistory {
             return try Batch.encode([entry], first: LSN(lsn), term: Term(1), codec: .none, appendedMs: lsn * 1_000)
         }
         try catalog.put(
-            LogPiece(era: 0, first: LSN(range.lowerBound), last: LSN(range.upperBound)),
+            ArchivedLogPiece(era: 0, first: LSN(range.lowerBound), last: LSN(range.upperBound)),
             batches.flatMap(\.bytes.readableBytesView))
     }
 
@@ -105,7 +105,7 @@ private struct BackupHistory {
         seconds += 1
         let (id, start) = (BackupRecord.id(at: Date(timeIntervalSince1970: seconds + (chance(15) ? 3_600 : 0))), stored)
         try? catalog.prune(keep: keep, current: id)
-        var content = StoredCopy.Size()
+        var content = StoredBaseBackup.Size()
         content.parts = Int.random(in: 1...3, using: &random)
         for part in 1...content.parts { try catalog.store.put(catalog.copy(id).name(part), Array("\(start)".utf8)) }
         try storeLog(in: catalog)

@@ -19,7 +19,7 @@ import Testing
 
     @Test func copiesGetNewNames() throws {
         func new(_ tables: [TableName], _ name: String?) throws -> String {
-            try RestoredTables(.tables(tables), as: name).newName(of: orders).description
+            try TableRestoreRequest(.tables(tables), as: name).newName(of: orders).description
         }
         #expect(try new([orders], nil) == "shop.orders")
         #expect(try new([orders], "orders_1405") == "shop.orders_1405")
@@ -28,10 +28,10 @@ import Testing
         #expect(throws: CommandFailure.self) { try new([orders, items], "old.orders") }
         #expect(throws: CommandFailure.self) { try new([orders], "a.b.c") }
         #expect(throws: CommandFailure.self) { try new([orders], String(repeating: "x", count: 65)) }
-        #expect(throws: CommandFailure.self) { try RestoredTables(.schema("shop"), as: "") }
-        #expect(try RestoredTables(.schema("shop"), as: "shop_1405").newName(of: orders).schema == "shop_1405")
+        #expect(throws: CommandFailure.self) { try TableRestoreRequest(.schema("shop"), as: "") }
+        #expect(try TableRestoreRequest(.schema("shop"), as: "shop_1405").newName(of: orders).schema == "shop_1405")
         let long = TableName(schema: "shop", name: String(repeating: "x", count: 64))
-        #expect(RestoredTables.unfinishedName(of: long).name.count == 64)
+        #expect(TableRestoreRequest.unfinishedName(of: long).name.count == 64)
     }
 
     private func copy(_ id: String, _ position: UInt64, _ end: UInt64, era: UInt64 = 0) -> BackupRecord {
@@ -43,8 +43,8 @@ import Testing
     }
 
     @Test func theLogConnectsCopies() {
-        func piece(_ first: UInt64, _ last: UInt64, era: UInt64 = 0) -> LogPiece {
-            LogPiece(era: era, first: LSN(first), last: LSN(last))
+        func piece(_ first: UInt64, _ last: UInt64, era: UInt64 = 0) -> ArchivedLogPiece {
+            ArchivedLogPiece(era: era, first: LSN(first), last: LSN(last))
         }
         let chains = BackupChain.find(
             [copy("a", 0, 5), copy("b", 8, 9), copy("c", 30, 31), copy("d", 35, 60), copy("e", 40, 40, era: 1)],

@@ -8,7 +8,7 @@ import Testing
         var role = DatabaseRole()
         private(set) var last = DatabaseEffects()
         private(set) var orders: [DatabaseAction] = []
-        private(set) var current: RoleOrder<DatabaseAction>?
+        private(set) var current: RoleActionRequest<DatabaseAction>?
         private(set) var mayLead = false
 
         init() { take(role.begin()) }

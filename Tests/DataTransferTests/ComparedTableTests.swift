@@ -27,13 +27,13 @@ import Testing
     }
 
     @Test func rowsThatDifferAreNamed() {
-        func check(_ item: String, _ checksum: String) -> TableCheck {
-            TableCheck(item: item, rows: "1", checksum: checksum)
+        func check(_ item: String, _ checksum: String) -> ChecksumResult {
+            ChecksumResult(item: item, rows: "1", checksum: checksum)
         }
         let (one, other) = ([check("1", "a"), check("2", "b"), check("3", "c")], [check("1", "a"), check("3", "x")])
-        #expect(TableCheck.differing(one, other, max: 10) == ["2", "3"])
-        #expect(TableCheck.differing(one, one, max: 10) == [])
+        #expect(ChecksumResult.differing(one, other, max: 10) == ["2", "3"])
+        #expect(ChecksumResult.differing(one, one, max: 10) == [])
         // One list was cut: rows after its end may be there.
-        #expect(TableCheck.differing(one, other, max: 3) == nil)
+        #expect(ChecksumResult.differing(one, other, max: 3) == nil)
     }
 }

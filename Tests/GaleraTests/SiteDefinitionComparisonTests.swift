@@ -23,7 +23,7 @@ import Testing
 
     @Test func bucketsAreRequestedInBatchesThatFitAnAnswer() {
         let sums = [(1, 400), (1, 10), (2, 300), (3, 1), (4, 900)].map {
-            TableCheck(item: "\($0.0)", rows: "\($0.1)", checksum: "0")
+            ChecksumResult(item: "\($0.0)", rows: "\($0.1)", checksum: "0")
         }
         #expect(DefinitionScope.batches(of: sums, limit: 700) == [[1, 2], [3], [4]])
         #expect(DefinitionScope.batches(of: [], limit: 700) == [])

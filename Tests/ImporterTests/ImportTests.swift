@@ -4,7 +4,6 @@ import Testing
 
 @testable import DataTransfer
 @testable import Importer
-@testable import MariaDBServer
 
 @Suite struct SourceLogParserTests {
     private static let log = """
@@ -47,7 +46,7 @@ import Testing
 
         """
 
-    private static let steps: [SourceLogParser.Step] = [
+    private static let steps: [BinlogTextParser.Step] = [
         .setting(Array("BINLOG '\nQU8kaw8BAAAA/AAAAAABAAAA\n'".utf8)),
         .begin(GTID(domain: 0, server: 1, sequence: 4), isDefinition: true),
         .use(database: "a`b", statement: Array("use `a``b`".utf8)), .setting(Array("SET TIMESTAMP=1797541697".utf8)),
@@ -58,8 +57,8 @@ import Testing
 
     /// However the bytes arrive.
     @Test(arguments: [1, 7, 100, 100_000]) func transactionsAreRead(pieceBytes: Int) {
-        var parser = SourceLogParser()
-        var steps: [SourceLogParser.Step] = []
+        var parser = BinlogTextParser()
+        var steps: [BinlogTextParser.Step] = []
         let bytes = Array(Self.log.utf8)
         for start in stride(from: 0, to: bytes.count, by: pieceBytes) {
             parser.feed(Array(bytes[start..<min(bytes.count, start + pieceBytes)]))
@@ -123,8 +122,8 @@ import Testing
             log += "BINLOG '\n\(text)'/*!*/;\n"
         }
         let bytes = Array((log + Self.after).utf8)
-        var parser = SourceLogParser(pieceBytesMax: 2_000)
-        var steps: [SourceLogParser.Step] = []
+        var parser = BinlogTextParser(pieceBytesMax: 2_000)
+        var steps: [BinlogTextParser.Step] = []
         for start in stride(from: 0, to: bytes.count, by: pieceBytes) {
             parser.feed(Array(bytes[start..<min(bytes.count, start + pieceBytes)]))
             while let step = parser.next() { steps.append(step) }
@@ -220,7 +219,7 @@ import Testing
         ("GRANT ALL PRIVILEGES ON `shop`.* TO `a`@`%`", "GRANT ALL PRIVILEGES ON `shop`.* TO `a`@`%`"),
     ])
     func grantsChangeNoPasswords(grant: String, expected: String) {
-        #expect(ObjectReader.withoutPassword(grant) == expected)
+        #expect(SchemaObjectReader.withoutPassword(grant) == expected)
     }
 
     @Test func tablesAreSharedOutBySize() {

@@ -4,7 +4,7 @@ import LabSupport
 import MariaDBClient
 import Testing
 
-/// What a person sees, and can do, when the primary site of a bridge loses a part. The decisions are tested in `SiteMoveTests`.
+/// What a person sees, and can do, when the primary site of a bridge loses a part. The decisions are tested in `SiteSwitchoverPolicyTests`.
 @Suite(.serialized)
 struct BridgeMoveTests {
     /// The first line of `wolfscale status`, and the conditions below it.

@@ -29,7 +29,7 @@ import Testing
     ) async throws -> Data? {
         let folder = try Folder()
         try FileManager.default.createDirectory(atPath: folder.path + "/work", withIntermediateDirectories: true)
-        try UpgradeMark.write(ServerVersion(10, 11, 9), in: folder.path)
+        try UpgradeInfoFile.write(ServerVersion(10, 11, 9), in: folder.path)
         let (near, far) = try Descriptor.socketPair()
         defer { far.close() }
         let source = CopyDonor.Source(
@@ -65,7 +65,7 @@ import Testing
         if isPrimary {
             #expect(CopyReceiver.mark(in: receiver.directory) == .position(GTIDPosition("0-1-42") ?? GTIDPosition()))
         }
-        #expect(UpgradeMark.read(in: receiver.directory) == ServerVersion(10, 11, 9), "as at the donor")
+        #expect(UpgradeInfoFile.read(in: receiver.directory) == ServerVersion(10, 11, 9), "as at the donor")
         return FileManager.default.contents(atPath: receiver.directory + "/data")
     }
 

@@ -11,13 +11,13 @@ import Testing
 /// A server that starts but never accepts a connection, and records how it was stopped.
 private final class UnreachableServer: DatabaseServer, RunningServer {
     let stops = Mutex<[String]>([])
-    let startErrors = Mutex<[ControlError]>([])
+    let startErrors = Mutex<[ServerControlError]>([])
     let administration = SQLConfiguration(address: .unix("/tmp/\(UUID()).sock"), user: "agent")
     let errorLog: ErrorLog? = nil
     let schemaFiles: SchemaFiles? = nil
     let binlog: BinlogDirectory? = nil
     let agentAccount: AgentAccount? = nil
-    let strictness = DatabaseRules.strictness
+    let strictness = ServerRoleRequirements.strictness
     let runsEvents = false
 
     func start() throws -> StartedServer {
@@ -29,8 +29,8 @@ private final class UnreachableServer: DatabaseServer, RunningServer {
     func stop() { stops.withLock { $0.append("shutdown") } }
     func copySource(isPrimary: Bool) throws -> CopyDonor.Source { throw CancellationError() }
     func copyReceiver() throws -> CopyReceiver { throw CancellationError() }
-    func check(_ copy: CopyBeginning) {}
-    func makeRoom(for copy: CopyBeginning) {}
+    func check(_ copy: CopyHeader) {}
+    func makeRoom(for copy: CopyHeader) {}
     func finishReplacing() {}
     func removeReplaced() {}
 }

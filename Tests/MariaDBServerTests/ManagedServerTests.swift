@@ -11,7 +11,7 @@ import Testing
 @testable import Platform
 
 @Suite struct ManagedServerTests {
-    private func explain(_ log: String) -> ControlError {
+    private func explain(_ log: String) -> ServerControlError {
         ManagedServer.explain(log, paths: ServerPaths(dataDirectory: "/d"), port: 3306)
     }
 
@@ -140,7 +140,7 @@ import Testing
             try make(own)
             try make(old, holding: "old")
             try make(old + "/lost+found")
-            let moved = try OwnDisk.moveDown(old)
+            let moved = try NestedDataDirectory.moveDown(old)
             try FileManager.default.createSymbolicLink(atPath: own + "/mariadb", withDestinationPath: moved)
             let server = server(own)
             #expect(server.paths.copy.hasPrefix(old + "/"))
@@ -152,7 +152,7 @@ import Testing
             #expect(try content(server.paths.replaced) == "old")
             #expect(try FileManager.default.contentsOfDirectory(atPath: own) == ["mariadb"])
             try server.removeReplaced()
-            try OwnDisk.moveUp(old)
+            try NestedDataDirectory.moveUp(old)
             #expect(try content(old) == "new")
             #expect(try FileManager.default.contentsOfDirectory(atPath: old).count == 3, "the mark, and lost+found")
         }

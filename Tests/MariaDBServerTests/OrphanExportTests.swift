@@ -10,7 +10,7 @@ import Testing
 struct OrphanExportTests {
     private func start(_ common: String, held: String) throws -> String {
         let common = try #require(GTIDPosition(common))
-        return BridgeDriver.exportStart(common, held: try #require(GTIDPosition(held))).description
+        return SiteOrphanExporter.exportStart(common, held: try #require(GTIDPosition(held))).description
     }
 
     @Test("After what the log and the node have in common")

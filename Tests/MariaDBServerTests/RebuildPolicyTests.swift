@@ -46,12 +46,12 @@ import Testing
     /// An account that only the leader has is no reason to suspect the leader.
     @Test func onlyOtherRowsMakeTheLeaderSuspect() throws {
         let position = try #require(GTIDPosition("0-1-42"))
-        for (reason, isAboutRows) in [
+        for (reason, isRowConflict) in [
             ("error 1396: Operation ALTER USER failed", false), ("error 1032: Can't find", true),
         ] {
-            var failures = ChannelFailures()
+            var failures = ReplicaChannelFailures()
             failures.stopped(at: position, reason)
-            #expect(failures.isAboutRows == isAboutRows)
+            #expect(failures.isRowConflict == isRowConflict)
         }
     }
 
@@ -86,7 +86,7 @@ import Testing
     }
 
     @Test func copiesThatDoNotHelpAreNotMadeForEver() {
-        var copies = IneffectiveCopies()
+        var copies = RebuildCircuitBreaker()
         copies.replaced(because: "", at: .zero)
         #expect(copies.obstacle(for: "") == nil)
         copies.replaced(because: "", at: .zero)
@@ -100,7 +100,7 @@ import Testing
     }
 
     @Test func aProblemThatComesBackAfterEachCopyIsLeftToAPerson() {
-        var copies = IneffectiveCopies()
+        var copies = RebuildCircuitBreaker()
         let start = Instant.zero
         func reason(_ position: Int) -> String { "error 1032: no such row in shop.carts, end_log_pos \(position)" }
         for number in 0..<3 {
@@ -117,7 +117,7 @@ import Testing
 
     @Test func aFullDiskIsNoReasonForACopy() throws {
         let position = try #require(GTIDPosition("0-1-42"))
-        var failures = ChannelFailures()
+        var failures = ReplicaChannelFailures()
         for _ in 0..<10 {
             failures.stopped(at: position, "error 3: Error writing file '/t' (Errcode: 28 \"No space left on device\")")
             failures.stopped(at: position, "error 1021: Disk full (/t); waiting for someone to free some space")

@@ -173,8 +173,8 @@ import Testing
         let (donor, receiver) = try Descriptor.socketPair()
         sockets.append(donor)
         let messages: [CopyMessage] = [
-            .begin(CopyBeginning(dataBytes: 0, version: "11.4.5")),
-            copyFailure.map { .failed(reason: $0) } ?? .end(CopyEnd(wasPrimary: false)),
+            .begin(CopyHeader(dataBytes: 0, version: "11.4.5")),
+            copyFailure.map { .failed(reason: $0) } ?? .end(CopyTrailer(wasPrimary: false)),
         ]
         for message in messages { try donor.write(CopyCodec.encode(message)) }
         return try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
@@ -184,7 +184,7 @@ import Testing
     // MARK: RebuildableDatabase
 
     let stoppedAt: String? = nil
-    let doubt: Doubt? = nil
+    let doubt: IntegrityDoubt? = nil
     let hasExported = false
     let hasAbandonedWrites = false
     var roleState: DatabaseState { node.server.reconciler.machine.state }
@@ -197,8 +197,8 @@ import Testing
     nonisolated func copyReceiver() -> CopyReceiver {
         CopyReceiver(directory: folder, backupProgram: "/bin/true", unpackProgram: "/bin/true", log: folder + "/log")
     }
-    nonisolated func check(_ copy: CopyBeginning) {}
-    nonisolated func makeRoom(for copy: CopyBeginning) {}
+    nonisolated func check(_ copy: CopyHeader) {}
+    nonisolated func makeRoom(for copy: CopyHeader) {}
     nonisolated func finishReplacing() {}
     nonisolated func removeReplaced() {}
 }

@@ -20,7 +20,7 @@ import Testing
     }
 
     @Test func aFailureIncludesTheStatusAndTheOutput() {
-        #expect(throws: ControlError.commandFailed("/bin/sh failed (3): err\n")) {
+        #expect(throws: ServerControlError.commandFailed("/bin/sh failed (3): err\n")) {
             try ServerProgram.run("/bin/sh", ["-c", "echo err >&2; exit 3"])
         }
     }

@@ -119,13 +119,13 @@ import Testing
         let store = try StateStore(path: path)
         for number in 1...StateStore.eventsMax + 250 {
             try store.record(
-                Event(time: Date(timeIntervalSince1970: Double(number)), kind: "probe", reason: "\(number)"))
+                HistoryEvent(time: Date(timeIntervalSince1970: Double(number)), kind: "probe", reason: "\(number)"))
         }
         let all = try store.events(last: .max)
         #expect(all.count <= StateStore.eventsMax)
         #expect(all.count >= StateStore.eventsMax - 100)
         #expect(all.last?.reason == "\(StateStore.eventsMax + 250)")
-        let event = Event(
+        let event = HistoryEvent(
             time: Date(timeIntervalSince1970: 12.5), kind: "failover", reason: "leader lost",
             details: ["from": "1", "to": "2"],
             term: Term(9), lsn: LSN(77))
@@ -144,12 +144,12 @@ import Testing
         let other = try SQLite(path: path)
         try other.execute("CREATE TABLE cat (name TEXT)")
         try other.close()
-        #expect(throws: StateStoreError.notOurs(path: path)) { try StateStore(path: path) }
+        #expect(throws: StateStoreError.foreignFile(path: path)) { try StateStore(path: path) }
     }
 
     @Test func refusesWhatIsNoDatabase() throws {
         try Data("this is a letter to my aunt, and no database at all".utf8).write(to: URL(fileURLWithPath: path))
-        #expect(throws: StateStoreError.notOurs(path: path)) { try StateStore(path: path) }
+        #expect(throws: StateStoreError.foreignFile(path: path)) { try StateStore(path: path) }
     }
 
     @Test func refusesTheStateOfANewerVersion() throws {

@@ -66,8 +66,8 @@ import Testing
     }
 
     @Test func whatWasCutIsComparedByItsChecksum() {
-        func check(_ text: String, _ sum: String) -> TableCheck {
-            TableCheck(item: text, rows: "1", checksum: sum)
+        func check(_ text: String, _ sum: String) -> ChecksumResult {
+            ChecksumResult(item: text, rows: "1", checksum: sum)
         }
         let long = "procedure shop.p\n" + String(repeating: "x", count: 255 - 17)
         let one = ServerDefinitions([check("", "0"), check(long, "1"), check("role r1\n{}", "5")])
@@ -77,14 +77,15 @@ import Testing
     }
 
     @Test func rangesCoverAllTablesOnce() {
-        let names = ["a.1", "a.2", "a.3", "b.1", "b.2"].compactMap { TableRange.Name($0) }
-        let parts = TableRange.parts(of: names, size: 2)
+        let names = ["a.1", "a.2", "a.3", "b.1", "b.2"].compactMap { TableNameRange.Name($0) }
+        let parts = TableNameRange.parts(of: names, size: 2)
         #expect(parts.map(\.after) == [nil, names[1], names[3]] && parts.map(\.through) == [names[1], names[3], nil])
-        #expect(TableRange.parts(of: [], size: 2) == [TableRange()])
-        #expect(TableRange.parts(of: Array(names[..<2]), size: 2) == [TableRange()])
+        #expect(TableNameRange.parts(of: [], size: 2) == [TableNameRange()])
+        #expect(TableNameRange.parts(of: Array(names[..<2]), size: 2) == [TableNameRange()])
         #expect(parts[1].condition().contains("TABLE_SCHEMA = 'b' AND TABLE_NAME <= '1'"))
         #expect(
-            TableRange(only: TableRange.Name("it's.a.b")).condition() == "TABLE_SCHEMA = 'it''s' AND TABLE_NAME = 'a.b'"
+            TableNameRange(only: TableNameRange.Name("it's.a.b")).condition()
+                == "TABLE_SCHEMA = 'it''s' AND TABLE_NAME = 'a.b'"
         )
     }
 

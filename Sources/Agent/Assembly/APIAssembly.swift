@@ -1,5 +1,5 @@
-import AccessControl
 import API
+import AccessControl
 import ClusterCore
 import Config
 import Logging
@@ -17,7 +17,7 @@ struct APIAssembly {
     let configuration: Configuration
     let logger: Logger
 
-    func make(_ node: Node, _ readiness: Readiness, _ proxy: MySQLProxy?) async throws -> HTTPAPI {
+    func make(_ node: Node, _ readiness: ServiceReadiness, _ proxy: MySQLProxy?) async throws -> HTTPAPI {
         guard let bind = PeerAddress(configuration.api.bindAddress) else {
             throw AgentError("api.bind_address = \(configuration.api.bindAddress) is not host:port")
         }

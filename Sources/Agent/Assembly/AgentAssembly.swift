@@ -1,5 +1,5 @@
-import AccessControl
 import API
+import AccessControl
 import ClusterCore
 import Config
 import Foundation
@@ -41,20 +41,23 @@ struct AgentAssembly {
         threads.start()
         let directory = try DataDirectory.open(configuration.node.dataDirectory)
         if case .join(let address, .some(let token)) = mode {
-            try await EnrolmentClient(configuration: configuration, clock: clock, logger: logger).run(through: address, token: token)
+            try await EnrolmentClient(configuration: configuration, clock: clock, logger: logger).run(
+                through: address, token: token)
         }
         for warning in configuration.warnings + configuration.notices + configuration.mistakes {
             logger.warning("\(warning)")
         }
-        await PreviousServer(paths: ServerPaths(dataDirectory: configuration.node.dataDirectory), logger: logger)
-            .waitUntilGone()
+        await ServerProcess.waitIfExiting(
+            pidFile: ServerPaths(dataDirectory: configuration.node.dataDirectory).pidFile, clock: clock, logger: logger)
         try StartChecks(configuration: configuration).run()
         let store = try StateStore.openOrReplace(in: directory, logger: logger)
         let network = try await startNetwork()
         let tls = try ServiceTLS(configuration)
         let start = try await LogPreparation(
             configuration: configuration, directory: directory, store: store, network: network,
-            attached: try databaseAssembly.attachedServer(number: NodeNumber(1)), clock: clock, logger: logger
+            attached: try AttachedServer(
+                configuration, number: NodeNumber(1), clock: clock, threads: threads, logger: logger), clock: clock,
+            logger: logger
         ).run(mode)
         let log = try StoredLog.open(directory.wal, options: try configuration.logOptions(), logger: logger)
         try KeyRing(configuration).saveLegacyKey()
@@ -64,7 +67,7 @@ struct AgentAssembly {
         await node.start()
         if start.isCopyQuicker { await node.backend.serverRepair?.beginWithCopy() }
 
-        let readiness = Readiness(awaiting: services) { SystemdNotifier.send("READY=1\nSTATUS=running") }
+        let readiness = ServiceReadiness(awaiting: services) { SystemdNotifier.send("READY=1\nSTATUS=running") }
         let proxy =
             configuration.proxy.enabled
             ? try await ProxyAssembly(configuration: configuration, logger: logger).make(node, readiness) : nil
@@ -76,8 +79,8 @@ struct AgentAssembly {
             proxy: proxy)
     }
 
-    private var services: Set<Readiness.Service> {
-        var services: Set<Readiness.Service> = [.node]
+    private var services: Set<ServiceReadiness.Service> {
+        var services: Set<ServiceReadiness.Service> = [.node]
         if configuration.api.enabled { services.insert(.api) }
         if configuration.proxy.enabled { services.insert(.proxy) }
         return services
@@ -102,10 +105,6 @@ struct AgentAssembly {
         let relayServer = try await startServer(of: consensus.relay, identity, tls)
         consensus.relay.server = relayServer
         return try Node(consensus, network: network, relayServer: relayServer, tls: tls)
-    }
-
-    private var databaseAssembly: DatabaseAssembly {
-        DatabaseAssembly(configuration: configuration, threads: threads, logger: logger)
     }
 
     /// Listens for other members. Until the node starts, requests can be sent, but incoming ones are refused.

@@ -108,20 +108,21 @@ struct LogPreparation {
             logger.notice(
                 "the server holds data; the cluster begins with it", metadata: ["position": "\(held.position)"])
         }
-        let cluster = NewCluster(
+        let cluster = ClusterBootstrap(
             configuration: configuration, port: network.localPort,
-            galera: try await BridgeAssembly.identify(configuration), logger: logger)
-        return try cluster.make(in: directory.wal, log: log, holding: held.map { NewCluster.Data(state: $0) })
+            galera: try await GaleraIdentity.identify(configuration), logger: logger)
+        return try cluster.make(in: directory.wal, log: log, holding: held.map { ClusterBootstrap.Data(state: $0) })
     }
 
     private func join(_ addresses: [String], _ log: LogID) async throws -> PreparedLog {
         let isNew = configuration.node.role.hasDatabase && configuration.database.managed && !hasDatabase
-        let applicant = PeerRequest.Applicant(
+        let applicant = PeerRequest.JoinRequest(
             id: configuration.node.id, role: configuration.node.role, site: configuration.node.site,
             address: configuration.advertisedAddress(port: network.localPort), api: configuration.advertisedAPI,
-            clusterName: configuration.cluster.name ?? "", galera: try await BridgeAssembly.identify(configuration),
+            clusterName: configuration.cluster.name ?? "", galera: try await GaleraIdentity.identify(configuration),
             log: log)
-        let welcome = try await MemberClient(network: network, logger: logger).join(applicant, through: addresses, clock: clock)
+        let welcome = try await MemberClient(network: network, logger: logger).join(
+            applicant, through: addresses, clock: clock)
         let identity = MemberIdentity(
             clusterName: welcome.clusterName, clusterID: welcome.clusterID, nodeID: configuration.node.id,
             number: welcome.number, clusterSecret: welcome.clusterSecret)

@@ -20,7 +20,7 @@ struct ProxyAssembly {
     let configuration: Configuration
     let logger: Logger
 
-    func make(_ node: Node, _ readiness: Readiness) async throws -> MySQLProxy {
+    func make(_ node: Node, _ readiness: ServiceReadiness) async throws -> MySQLProxy {
         let hasOwnDatabase = configuration.node.role.hasDatabase && configuration.replication.mode == .quorum
         let ownDatabase = hasOwnDatabase ? try administration() : nil
         let accounts = ProxyAccounts(

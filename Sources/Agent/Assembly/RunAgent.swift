@@ -54,9 +54,9 @@ final class NodeService: Service {
     /// Holds the data directory's lock while the node runs.
     private let directory: DataDirectory
     private let failures: AsyncStream<String>
-    private let readiness: Readiness
+    private let readiness: ServiceReadiness
 
-    init(node: Node, directory: DataDirectory, failures: AsyncStream<String>, readiness: Readiness) {
+    init(node: Node, directory: DataDirectory, failures: AsyncStream<String>, readiness: ServiceReadiness) {
         self.node = node
         self.directory = directory
         self.failures = failures

@@ -1,10 +1,10 @@
-import AccessControl
-import Platform
 import APIModel
+import AccessControl
 import Backups
 import ClusterCore
 import Config
 import Foundation
+import Platform
 import Probes
 import Reconciler
 import ReplicatedLog
@@ -23,12 +23,12 @@ extension Node {
     private func safetyMetrics(_ status: NodeStatus) -> [MetricFamily] {
         var families: [MetricFamily] = []
         if let backups {
-            families += SafetyMetrics.backup(
+            families += DataProtectionMetrics.backup(
                 status.backup, backups.schedule, trialDays: configuration.backup.checkDays, failures: backups.failures,
                 now: clock.date)
         }
         if let verification = status.verification {
-            families += SafetyMetrics.verification(
+            families += DataProtectionMetrics.verification(
                 verification, everyHours: backend.traits.verifyHours)
         }
         return families
@@ -253,9 +253,8 @@ extension Node {
     }
 }
 
-
 /// The metrics of backups and of data verification.
-enum SafetyMetrics {
+enum DataProtectionMetrics {
     /// - Parameter status: The status from the member that takes backups; nil while none does.
     /// - Parameter days: The interval of trial restores; 0 if there are none.
     /// - Parameter failures: The number of failed attempts on this member.

@@ -1,6 +1,6 @@
-import AccessControl
 import API
 import APIModel
+import AccessControl
 import Backups
 import ClusterCore
 import Config
@@ -24,7 +24,7 @@ struct NodeAdministration: ClusterAdministration {
 
     func addMember(_ request: MemberAddition) async throws(AdministrationError) -> MembershipChange {
         try requireLeader()
-        let applicant = PeerRequest.Applicant(
+        let applicant = PeerRequest.JoinRequest(
             id: request.id, role: request.role ?? .voter, site: request.site ?? "", address: request.address,
             api: request.api ?? "", clusterName: "")
         switch await node.answer(.join(applicant)) {
@@ -161,10 +161,10 @@ struct NodeAdministration: ClusterAdministration {
         _ request: RestoreAccountRequest
     ) async throws(AdministrationError) -> RestoreAccount {
         try requireLeader()
-        return try await require(node.backend.jobDatabase).makeRestoreAccount(request)
+        return try await require(node.backend.jobDatabase).makeRestoreAccount(request, at: node.clock.date)
     }
 
-    func backUp() async throws(AdministrationError) -> BackupStatus { try await node.rota.ask() }
+    func backUp() async throws(AdministrationError) -> BackupStatus { try await node.backupCoordinator.ask() }
 
     func retryBridge(_ request: BridgeRetryRequest) async throws(AdministrationError) -> BridgeRetry {
         try await site().retryBridge(acceptingOrphans: request.acceptOrphans == true)

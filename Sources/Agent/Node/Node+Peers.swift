@@ -1,13 +1,13 @@
-import AccessControl
-import Probes
 import API
 import APIModel
+import AccessControl
 import Backups
 import ClusterCore
 import Config
 import Logging
 import NIOCore
 import Platform
+import Probes
 import Reconciler
 import ReplicatedLog
 import Replication
@@ -77,7 +77,7 @@ extension Node: LocalMember {
         }
         backend.fill(&report)
         settings.fill(&report)
-        rota.fill(&report)
+        backupCoordinator.fill(&report)
         return report
     }
 
@@ -91,7 +91,6 @@ extension Node: LocalMember {
         credentials.apiTokens.compareFingerprint(report.tokens, from: peer, now: now)
     }
 }
-
 
 /// The status of the links to the other members.
 extension Node {

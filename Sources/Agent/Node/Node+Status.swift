@@ -1,5 +1,5 @@
-import AccessControl
 import APIModel
+import AccessControl
 import Backups
 import ClusterCore
 import Config
@@ -36,7 +36,7 @@ extension Node {
             events: recentEvents,
             orphans: orphanRecords, links: linkRecords, catchUp: ownCatchUp,
             tls: credentials.certificates?.status() ?? .off, bridge: backend.details.bridge,
-            backup: rota.status ?? rota.lastKnown,
+            backup: backupCoordinator.status ?? backupCoordinator.lastKnown,
             verification: backend.comparison?.status)
     }
 
@@ -92,9 +92,9 @@ extension Node {
         for one in backend.comparison?.status.differences ?? [] {
             warnings.append("\(one.node) has other rows in \(one.table) than the leader; see `wolfscale verify`")
         }
-        if let failure = rota.status?.failure { warnings.append("the last backup failed: \(failure)") }
-        warnings += rota.status?.warnings ?? []
-        if let failure = rota.status?.proofFailure {
+        if let failure = backupCoordinator.status?.failure { warnings.append("the last backup failed: \(failure)") }
+        warnings += backupCoordinator.status?.warnings ?? []
+        if let failure = backupCoordinator.status?.proofFailure {
             warnings.append("a backup could not be restored for a trial: \(failure)")
         }
         if cluster.leader == nil {
@@ -267,7 +267,7 @@ extension Node {
     }
 }
 
-extension [Event] {
+extension [HistoryEvent] {
     /// The events in the API's format, newest first.
     var records: [EventRecord] {
         reversed().sorted { $0.time > $1.time }.map { event in

@@ -1,5 +1,5 @@
-import AccessControl
 import API
+import AccessControl
 import Backups
 import ClusterCore
 import Config
@@ -26,15 +26,15 @@ final class Node: NodeComponent {
     nonisolated let network: PeerNetwork
     let backend: any DatabaseBackend
     let leadership: Leadership
-    let primarySite: PrimarySite
+    let primarySite: SiteSwitchover
     let flow: FlowControl
     let credentials: NodeCredentials
-    let address: OwnAddress
+    let address: MemberAddressUpdater
     let story: ClusterEventRecorder
     let permits: RebuildPermits
-    let rota: BackupRota
+    let backupCoordinator: BackupCoordinator
     /// Nil without a backup destination.
-    let backups: Backups?
+    let backups: BackupService?
     let importer: Import?
     let orphanService: OrphanService
     let settings: SettingsComparison
@@ -53,14 +53,14 @@ final class Node: NodeComponent {
         self.environment = environment
         self.network = network
         leadership = Leadership(consensus)
-        primarySite = PrimarySite(leadership)
+        primarySite = SiteSwitchover(leadership)
         flow = FlowControl(consensus)
         purger = LogPurger(consensus)
         credentials = try NodeCredentials(environment, network: network, removed: consensus.members.removed, tls: tls)
-        address = OwnAddress(environment)
+        address = MemberAddressUpdater(environment)
         story = ClusterEventRecorder(environment)
         permits = RebuildPermits(environment)
-        rota = BackupRota(environment)
+        backupCoordinator = BackupCoordinator(environment)
         backend =
             switch (configuration.node.role, configuration.replication.mode) {
             case (.witness, _): Witness(consensus)
@@ -68,12 +68,13 @@ final class Node: NodeComponent {
                 try MariaDBBackend(leadership, relayServer: relayServer, flow: flow, story: story, permits: permits)
             case (_, .async): try GaleraBackend(leadership, relayServer: relayServer)
             }
-        backups = backend.jobDatabase.flatMap { [rota] in Backups(environment, $0, rota) }
+        backups = backend.jobDatabase.flatMap { [backupCoordinator] in BackupService(environment, $0, backupCoordinator)
+        }
         importer = backend.jobDatabase.map { Import(environment, $0) }
         orphanService = OrphanService(environment, backend: backend)
         settings = SettingsComparison(environment, backend: backend)
         raftLog = RaftNoticeLog(environment)
-        rota.own = backups
+        backupCoordinator.own = backups
     }
 
     var consensus: Consensus { leadership.consensus }
@@ -85,7 +86,6 @@ final class Node: NodeComponent {
         consensus.start(as: self) { [orphanService] in orphanService.exportAbandonedLog(from: $0) }
         admitMembers()
         leadership.start(backend)
-        backups?.start()
         timer = clock.schedule(every: Self.reconcileInterval) { [self] in reconcile() }
     }
 
@@ -117,7 +117,7 @@ final class Node: NodeComponent {
         backend.reconcile()
         importer?.run()
         orphanService.runPeriodicTasks()
-        rota.runPeriodicTasks()
+        backupCoordinator.runPeriodicTasks()
         permits.resendRequests()
         peers.sendReport()
         cluster.routingChanged()
@@ -163,7 +163,6 @@ final class Node: NodeComponent {
     private func stopBackend() async throws {
         consensus.beginShutdown()
         defer {
-            backups?.stop()
             importer?.stop()
             jobs.shutDown()
         }

@@ -16,7 +16,7 @@ import WANLink
 
 /// Runs `wolfscale proxy`, a proxy without a local database, until SIGTERM or SIGINT.
 package func runStandaloneProxy(configuration: Configuration) async throws {
-    Hangup.trap()
+    ReloadSignal.trap()
     AllocatorTuning.apply()
     ProcessMetrics.begin()
     let logger = Logger(label: "wolfscale")
@@ -33,7 +33,7 @@ package func runStandaloneProxy(configuration: Configuration) async throws {
     let accounts = StandaloneAccounts(
         user: configuration.database.user, password: try configuration.databasePassword(),
         tls: configuration.proxy.sqlTLS)
-    let readiness = Readiness(awaiting: configuration.standaloneAPI == nil ? [.proxy] : [.proxy, .api]) {
+    let readiness = ServiceReadiness(awaiting: configuration.standaloneAPI == nil ? [.proxy] : [.proxy, .api]) {
         SystemdNotifier.send("READY=1\nSTATUS=running")
     }
     let proxy = MySQLProxy(

@@ -33,7 +33,7 @@ package struct BackupCheck {
         var (point, sample) = (try RestorePoint.find(.latest, in: catalog), LiveTableChecksums?.none)
         do {
             if let taken = try await LiveTableChecksums.take(configuration) {
-                point = try await RestoredBackup(catalog: catalog, target: .gtid(taken.gtid)).point(
+                point = try await RestoreSource(catalog: catalog, target: .gtid(taken.gtid)).point(
                     configuration, progress)
                 sample = taken
             }

@@ -77,7 +77,7 @@ package struct Restore {
             return logger.warning(
                 "scheduled events may stay off, because this backup does not say which ones ran. \(advice)")
         }
-        try DatabaseRecords.begin(in: StateStore.open(in: directory), disabledEvents: disabled)
+        try PersistedDatabaseState.begin(in: StateStore.open(in: directory), disabledEvents: disabled)
     }
 
     private func unpack(_ copy: BackupRecord, _ paths: ServerPaths) throws {
@@ -103,9 +103,10 @@ package struct Restore {
     }
 
     private func makeLog(_ point: RestorePoint, in directory: String) throws {
-        _ = try NewCluster(configuration: configuration, port: configuration.peerBinding.port, logger: logger).make(
-            in: directory, log: LogID(UInt64.random(in: 0 ... .max)),
-            holding: NewCluster.Data(position: point.copy.position, state: point.copy.state))
+        _ = try ClusterBootstrap(configuration: configuration, port: configuration.peerBinding.port, logger: logger)
+            .make(
+                in: directory, log: LogID(UInt64.random(in: 0 ... .max)),
+                holding: ClusterBootstrap.Data(position: point.copy.position, state: point.copy.state))
         let stored = try StoredLog.open(directory, options: try configuration.logOptions(), logger: logger)
         let log = stored.entries
         defer { log.close() }

@@ -13,7 +13,7 @@ package struct RestorePoint {
     package let time: Date?
     /// The last transaction, if the log after the copy has one.
     package let gtid: GTID?
-    let pieces: [LogPiece]
+    let pieces: [ArchivedLogPiece]
 
     /// The backups do not cover the requested time or transaction.
     struct NotRestorable: Error, CustomStringConvertible {
@@ -40,7 +40,7 @@ package struct RestorePoint {
             throw NotRestorable(
                 description:
                     "a part of the stored log is missing: it reached entry \(stored.lsn), but can be restored only to entry "
-                    + "\(point.end), of \(Moment.show(newest.until)). To restore without the later transactions, add "
+                    + "\(point.end), of \(RestoreTimeFormat.show(newest.until)). To restore without the later transactions, add "
                     + "--allow-incomplete\(catalog.recoveryHint)")
         case .time(let time):
             guard let interval = intervals.last(where: { $0.contains(time) }),
@@ -58,18 +58,18 @@ package struct RestorePoint {
     }
 
     private static func missing(_ time: Date, _ intervals: [RestorableInterval]) -> NotRestorable {
-        let before = intervals.last { $0.until < time }.map { Moment.show($0.until) }
-        let after = intervals.first { $0.since > time }.map { Moment.show($0.since) }
+        let before = intervals.last { $0.until < time }.map { RestoreTimeFormat.show($0.until) }
+        let after = intervals.first { $0.since > time }.map { RestoreTimeFormat.show($0.since) }
         let near = [before, after].compactMap { $0 }.joined(separator: " and ")
         return NotRestorable(
             isNewer: after == nil,
             description:
-                "the backups do not have \(Moment.show(time)). The nearest moments that can be restored are \(near)"
+                "the backups do not have \(RestoreTimeFormat.show(time)). The nearest moments that can be restored are \(near)"
         )
     }
 
     private static func missing(_ gtid: GTID, _ intervals: [RestorableInterval]) -> NotRestorable {
-        let texts = intervals.map { "\(Moment.show($0.since)) to \(Moment.show($0.until))" }
+        let texts = intervals.map { "\(RestoreTimeFormat.show($0.since)) to \(RestoreTimeFormat.show($0.until))" }
         return NotRestorable(
             isNewer: true,
             description:
@@ -136,7 +136,7 @@ extension BackupCatalog {
     }
 
     /// The batches of a piece of the log, verified.
-    func batches(_ piece: LogPiece) throws -> [Batch] {
+    func batches(_ piece: ArchivedLogPiece) throws -> [Batch] {
         var bytes = ByteBuffer(bytes: try get(piece))
         var batches: [Batch] = []
         while bytes.readableBytes > 0 {

@@ -17,7 +17,7 @@ package enum RestoreTarget: Sendable, Equatable {
     package init(to: String?, gtid: String?) throws(CommandFailure) {
         switch (to, gtid) {
         case (nil, nil): self = .latest
-        case (let text?, nil): self = .time(try Moment.read(text))
+        case (let text?, nil): self = .time(try RestoreTimeFormat.read(text))
         case (nil, let text?):
             guard let gtid = GTID(text) else { throw CommandFailure("--to-gtid takes a GTID like 0-1-42, not \(text)") }
             self = .gtid(gtid)
@@ -27,7 +27,7 @@ package enum RestoreTarget: Sendable, Equatable {
 }
 
 /// Parses and formats the times that administrators give to the restore commands.
-package enum Moment {
+package enum RestoreTimeFormat {
     /// - Parameter text: `14:05` today, `2026-12-17 14:05` by this host's clock, or `2026-12-17T14:05:00Z`. Seconds may be left out.
     package static func read(_ text: String, option: String = "--to", now: Date = Date(), zone: TimeZone = .current)
         throws(CommandFailure) -> Date
@@ -69,7 +69,7 @@ package enum Moment {
 }
 
 /// The backups to restore from, and the point to restore to.
-package struct RestoredBackup {
+package struct RestoreSource {
     package let catalog: BackupCatalog
     package let target: RestoreTarget
 

@@ -110,7 +110,7 @@ extension Configuration {
         configuration.node.dataDirectory = directory
         configuration.database.host = "127.0.0.1"
         configuration.database.port = try PortProbe.freePort()
-        configuration.database.serverOptions = ScratchOptions.make(from: serverOptions)
+        configuration.database.serverOptions = ScratchServerOptions.make(from: serverOptions)
         configuration.api.enabled = false
         configuration.proxy.enabled = false
         configuration.log.level = .warning
@@ -119,7 +119,7 @@ extension Configuration {
 }
 
 /// Derives a scratch server's options from the live server's: it keeps what the data needs, but uses less memory.
-package enum ScratchOptions {
+package enum ScratchServerOptions {
     private static let leftOut = ["innodb_buffer_pool", "large_pages", "memlock", "event_scheduler"]
     private static let poolBytes: ClosedRange<UInt64> = 128 << 20...4 << 30
 

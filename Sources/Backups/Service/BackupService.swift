@@ -24,7 +24,7 @@ package final class BackupService: NodeComponent {
     let archiver: LogArchiver
     let baseBackup: BaseBackup
     private let trial: TrialRestore
-    private let coordinator: BackupRota
+    private let coordinator: BackupCoordinator
     private var status = BackupStatus()
     /// The open destination. Setting it to nil makes the scheduler read the destination again.
     private var catalog: BackupCatalog?
@@ -40,7 +40,7 @@ package final class BackupService: NodeComponent {
     private static let catalogLifetime = Duration.seconds(3_600)
 
     /// Returns nil if no backup destination is configured.
-    package init?(_ environment: NodeEnvironment, _ database: any JobDatabase, _ coordinator: BackupRota) {
+    package init?(_ environment: NodeEnvironment, _ database: any JobDatabase, _ coordinator: BackupCoordinator) {
         let settings = environment.configuration.backup
         guard settings.destination != nil, let schedule = BackupSchedule(settings.schedule) else { return nil }
         self.environment = environment
@@ -136,7 +136,7 @@ package final class BackupService: NodeComponent {
         (status.restorableSince, status.restorableUntil) = (interval?.sinceText, interval?.untilText)
         trial.candidate = interval.flatMap { $0.chain.copies.last }.map { ($0, lastTrial?.at) }
         status.provenAt = lastTrial?.at.formatted(.iso8601)
-        let end = LogPiece.continuation(of: pieces, from: present.map(\.position.lsn), log: cluster.log.first)
+        let end = ArchivedLogPiece.continuation(of: pieces, from: present.map(\.position.lsn), log: cluster.log.first)
         archiver.archivedThrough = end ?? baseBackup.start
         catalog = opened
         catalogExpiry = clock.now + Self.catalogLifetime

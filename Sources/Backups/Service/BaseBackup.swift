@@ -23,7 +23,7 @@ final class BaseBackup: NodeComponent {
     private(set) var start: LSN?
     private let archiver: LogArchiver
     private nonisolated let storedBytes = Atomic<UInt64>(0)
-    private var retry: StoreRetry?
+    private var retry: BackupStoreRetry?
     private var pruneFailure: String?
 
     private static let backoff = Backoff(from: .seconds(60), upTo: .seconds(3_600))
@@ -79,7 +79,7 @@ final class BaseBackup: NodeComponent {
         case .socket(let number): donor = Descriptor(number)
         case .refused(let reason): throw BackupError(reason)
         }
-        let retry = StoreRetry(for: isSpooled ? limit : Self.unspooledRetryLimit)
+        let retry = BackupStoreRetry(for: isSpooled ? limit : Self.unspooledRetryLimit)
         self.retry = retry
         let size = try await withTaskCancellationHandler {
             try await BlockingThread.run("backup") {

@@ -42,7 +42,7 @@ final class LogArchiver: NodeComponent {
         // With a live leader and no entry in flight, no older transaction can still arrive.
         let isIdle = log.last <= committed && cluster.leader != nil
         if let disabledEvents, disabledEvents != archivedEvents {
-            let change = DisabledEvents.Change(era: cluster.term.era, after: end, names: disabledEvents)
+            let change = DisabledEventHistory.Change(era: cluster.term.era, after: end, names: disabledEvents)
             try await BlockingThread.run("backup") { try catalog.record(change) }
             archivedEvents = disabledEvents
         }
@@ -52,7 +52,7 @@ final class LogArchiver: NodeComponent {
             let batches = try await threads.runIfActive { try log.read(from: from, bytesMax: Self.pieceBytesMax) }
                 .filter { $0.last <= committed }
             guard let last = batches.last else { break }
-            let piece = LogPiece(era: cluster.term.era, first: from, last: last.last)
+            let piece = ArchivedLogPiece(era: cluster.term.era, first: from, last: last.last)
             try await BlockingThread.run("backup") {
                 try catalog.put(piece, batches.flatMap { Array($0.bytes.readableBytesView) })
             }
@@ -67,7 +67,7 @@ final class LogArchiver: NodeComponent {
             completeUntil = max(completeUntil ?? time, time)
         }
         if let completeUntil {
-            let stored = StoredLogEnd(era: cluster.term.era, lsn: end, time: completeUntil)
+            let stored = ArchivedLogEnd(era: cluster.term.era, lsn: end, time: completeUntil)
             try await BlockingThread.run("backup") { try catalog.put(stored) }
         }
         return (end, completeUntil)

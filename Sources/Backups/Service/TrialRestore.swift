@@ -1,4 +1,5 @@
 import Config
+import DataTransfer
 import Foundation
 import Jobs
 import Logging
@@ -71,7 +72,7 @@ final class TrialRestore: NodeComponent {
             // The command removes its scratch server on SIGTERM.
             kill(child, SIGTERM)
         }
-        guard status == 0 else { throw BackupError(CopyDonor.lastError(log)) }
+        guard status == 0 else { throw BackupError(ChildProcess.lastError(in: log)) }
         history.record("backup", "the backup \(backup.id) was restored for a trial, and is good")
     }
 }

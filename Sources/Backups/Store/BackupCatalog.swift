@@ -10,8 +10,8 @@ import Platform
 ///     copies/ID/000001    the stream of a copy, in parts
 ///     copies/ID/record    ``BackupRecord``; a copy without it is incomplete
 ///     log/ERA-FIRST-LAST  batches of the log
-///     stored              ``StoredLogEnd``
-///     events              ``DisabledEvents``
+///     stored              ``ArchivedLogEnd``
+///     events              ``DisabledEventHistory``
 ///     proof               ``TrialRestoreRecord``
 package struct BackupCatalog: Sendable {
     struct Owner: Codable, Sendable, Equatable {
@@ -21,7 +21,7 @@ package struct BackupCatalog: Sendable {
         var hasPlainObjects: Bool?
     }
 
-    private(set) var store: SealedStore
+    private(set) var store: EncryptingBackupStore
     /// The cluster that owns the destination; nil while the destination is empty.
     private(set) var owner: Owner?
 
@@ -36,7 +36,7 @@ package struct BackupCatalog: Sendable {
 
     /// Reads the owner. The key of that object is the destination's current key, and encrypts what this catalog writes.
     init(_ objects: any BackupStore, keys: [MasterKey] = []) throws {
-        store = SealedStore(store: objects, keys: keys)
+        store = EncryptingBackupStore(store: objects, keys: keys)
         guard try store.has(Self.ownerName) else { return }
         let (bytes, key, format) = try store.open(Self.ownerName)
         owner = try JSONDecoder().decode(Owner.self, from: Data(bytes))
@@ -89,9 +89,9 @@ package struct BackupCatalog: Sendable {
         return BackupRecord.id(at: time)
     }
 
-    func copy(_ id: String) -> StoredCopy { StoredCopy(store: store, folder: "copies/\(id)/") }
+    func copy(_ id: String) -> StoredBaseBackup { StoredBaseBackup(store: store, folder: "copies/\(id)/") }
 
-    func finish(_ record: BackupRecord, retry: StoreRetry = StoreRetry(for: .zero)) throws {
+    func finish(_ record: BackupRecord, retry: BackupStoreRetry = BackupStoreRetry(for: .zero)) throws {
         // Somebody may have deleted parts of the backup while it was unfinished.
         let parts = try retry.run { try store.list("copies/\(record.id)/").count }
         guard parts == record.parts else {
@@ -102,22 +102,22 @@ package struct BackupCatalog: Sendable {
 
     // MARK: The log
 
-    func put(_ piece: LogPiece, _ bytes: [UInt8]) throws { try store.put(piece.name, bytes) }
-    func get(_ piece: LogPiece) throws -> [UInt8] { try store.get(piece.name) }
+    func put(_ piece: ArchivedLogPiece, _ bytes: [UInt8]) throws { try store.put(piece.name, bytes) }
+    func get(_ piece: ArchivedLogPiece) throws -> [UInt8] { try store.get(piece.name) }
 
     // MARK: Metadata
 
-    func put(_ end: StoredLogEnd) throws { try save(end, as: Self.endName) }
-    func storedEnd() throws -> StoredLogEnd? { try load(Self.endName) }
+    func put(_ end: ArchivedLogEnd) throws { try save(end, as: Self.endName) }
+    func storedEnd() throws -> ArchivedLogEnd? { try load(Self.endName) }
 
     func put(_ trial: TrialRestoreRecord) throws { try save(trial, as: Self.trialName) }
     func lastTrial() throws -> TrialRestoreRecord? { try load(Self.trialName) }
 
-    func disabledEvents() throws -> DisabledEvents { try load(Self.eventsName) ?? DisabledEvents() }
+    func disabledEvents() throws -> DisabledEventHistory { try load(Self.eventsName) ?? DisabledEventHistory() }
 
-    func record(_ change: DisabledEvents.Change) throws {
+    func record(_ change: DisabledEventHistory.Change) throws {
         // A list of events that is damaged, or needs a former key, must not stop the backups.
-        var events = try ifReadable(disabledEvents) ?? DisabledEvents()
+        var events = try ifReadable(disabledEvents) ?? DisabledEventHistory()
         events.record(change)
         // An unchanged list is written too, because the encryption key may have changed.
         try save(events, as: Self.eventsName)
@@ -153,7 +153,7 @@ extension Configuration {
             guard versionsUntil == nil else {
                 throw CommandFailure("\(destination) is a folder; only a versioned bucket keeps deleted backups")
             }
-            return try BackupCatalog(FolderStore(destination, marker: BackupCatalog.ownerName), keys: keys.all)
+            return try BackupCatalog(FolderBackupStore(destination, marker: BackupCatalog.ownerName), keys: keys.all)
         }
         let client = try S3Client(destination, environment: ProcessInfo.processInfo.environment)
         guard let versionsUntil else { return try BackupCatalog(S3Store(client: client), keys: keys.all) }

@@ -11,8 +11,8 @@ package struct BackupInventory: Sendable {
     package var unreadable: [String: String] = [:]
     /// The ids of copies without a record.
     var unfinished: [String] = []
-    var log: [LogPiece] = []
-    var storedEnd: StoredLogEnd?
+    var log: [ArchivedLogPiece] = []
+    var storedEnd: ArchivedLogEnd?
 
     /// The copies that have all their parts and their log.
     var chains: [BackupChain] { BackupChain.find(copies.filter { !incomplete.contains($0.id) }, log) }
@@ -60,7 +60,7 @@ extension BackupCatalog {
         }
         // Backups are ordered by log position, because their ids come from the members' clocks, which may be wrong.
         inventory.copies.sort { ($0.era, $0.position.lsn, $0.id) < ($1.era, $1.position.lsn, $1.id) }
-        inventory.log = try store.list(LogPiece.folder).compactMap { LogPiece(name: $0) }.sorted()
+        inventory.log = try store.list(ArchivedLogPiece.folder).compactMap { ArchivedLogPiece(name: $0) }.sorted()
         return inventory
     }
 

@@ -50,7 +50,7 @@ package struct BackupRecord: Codable, Sendable, Equatable {
 }
 
 /// How far the log is stored. It reveals missing pieces at the end, and extends the restorable time while nobody writes.
-struct StoredLogEnd: Codable, Sendable, Equatable {
+struct ArchivedLogEnd: Codable, Sendable, Equatable {
     var era: UInt64
     var lsn: LSN
     var time: Date
@@ -66,7 +66,7 @@ struct TrialRestoreRecord: Codable, Sendable, Equatable {
 
 /// The history of which scheduled events (`CREATE EVENT`) were disabled. A follower's backup does not show that,
 /// because all its events are `SLAVESIDE_DISABLED`.
-struct DisabledEvents: Codable, Equatable {
+struct DisabledEventHistory: Codable, Equatable {
     struct Change: Codable, Equatable {
         var era: UInt64
         /// The last entry that had been archived when the change was noticed.

@@ -44,7 +44,7 @@ func ifReadable<Value>(_ read: () throws -> Value?) throws -> Value? {
 }
 
 /// Retries blocking calls while the backup destination is unreachable, so that an outage does not waste hours of copying.
-final class StoreRetry: Sendable {
+final class BackupStoreRetry: Sendable {
     private let deadline: ContinuousClock.Instant
     private let backoff: Backoff
     private let failure = Mutex<String?>(nil)

@@ -18,7 +18,7 @@ struct BackedUpTables {
     }
 
     let session: SQLSession
-    let request: RestoredTables
+    let request: TableRestoreRequest
 
     private static let scratch = "wolfscale_restore"
 
@@ -130,8 +130,8 @@ struct BackedUpTables {
     ///
     /// - Parameter skipped: Called with the name of each object that is left out, and the reason.
     func programs(_ skipped: @escaping (String, String) -> Void) throws(SQLError) -> [DatabaseObject] {
-        func reader(of schema: String) -> ObjectReader {
-            ObjectReader(source: session, includes: { $0 == schema }) { skipped($0, $1.message) }
+        func reader(of schema: String) -> SchemaObjectReader {
+            SchemaObjectReader(source: session, includes: { $0 == schema }) { skipped($0, $1.message) }
         }
         switch request.selection {
         case .tables(let names):

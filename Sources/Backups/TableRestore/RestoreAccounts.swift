@@ -9,7 +9,7 @@ extension JobDatabase {
 
     /// Makes an account that restores tables through any member's proxy. Unlike the agent's own, it cannot write to a server that no
     /// longer leads.
-    package func makeRestoreAccount(_ request: RestoreAccountRequest, at date: Date = Date())
+    package func makeRestoreAccount(_ request: RestoreAccountRequest, at date: Date)
         async throws(AdministrationError) -> RestoreAccount
     {
         guard request.isValid else {

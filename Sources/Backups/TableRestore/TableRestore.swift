@@ -39,14 +39,14 @@ package final class TableRestore: Sendable {
         package var notes: [String] = []
     }
 
-    private let request: RestoredTables
+    private let request: TableRestoreRequest
     private let cluster: SQLConfiguration
     /// The objects that an interrupted restore drops, in reverse order.
     private let created = Mutex<[CreatedObject]>([])
-    private let writers = Mutex<RowWriters?>(nil)
+    private let writers = Mutex<ParallelRowWriter?>(nil)
     private let undoing = NSLock()
 
-    package init(_ request: RestoredTables, cluster: SQLConfiguration) {
+    package init(_ request: TableRestoreRequest, cluster: SQLConfiguration) {
         self.request = request
         self.cluster = cluster
     }
@@ -64,7 +64,7 @@ package final class TableRestore: Sendable {
     }
 
     private func requireFree(_ table: TableName, _ session: SQLSession) throws {
-        let unfinished = RestoredTables.unfinishedName(of: table)
+        let unfinished = TableRestoreRequest.unfinishedName(of: table)
         let found = try session.execute(
             "SELECT TABLE_NAME FROM information_schema.TABLES WHERE TABLE_SCHEMA = ? AND TABLE_NAME IN (?, ?)",
             [.string(table.schema), .string(table.name), .string(unfinished.name)]
@@ -138,7 +138,7 @@ package final class TableRestore: Sendable {
         created.withLock { $0 = [] }
         let skipped = { (name: String, reason: String) in result.notes.append("not restored: \(name): \(reason)") }
         do throws(SQLError) {
-            try ObjectWriter(cluster: session) { skipped($0, $1.message) }.create(backup.programs(skipped))
+            try SchemaObjectWriter(cluster: session) { skipped($0, $1.message) }.create(backup.programs(skipped))
         } catch { result.notes.append("triggers and views are not restored: \(error)") }
         return result
     }
@@ -171,10 +171,10 @@ package final class TableRestore: Sendable {
     ) throws -> [TableResult] {
         guard !items.isEmpty else { return [] }
         var login = source
-        login.initStatements += TableRows.settings
+        login.initStatements += TableRowReader.settings
         let reader = try SQLSession(login)
         defer { reader.close() }
-        let writers = try RowWriters(cluster)
+        let writers = try ParallelRowWriter(cluster)
         self.writers.withLock { $0 = writers }
         defer { writers.close() }
         let total = items.reduce(0) { $0 + $1.bytes }
@@ -184,19 +184,20 @@ package final class TableRestore: Sendable {
         var renames: [String] = []
         for item in items {
             let new = request.newName(of: item.name)
-            let unfinished = RestoredTables.unfinishedName(of: new)
+            let unfinished = TableRestoreRequest.unfinishedName(of: new)
             try create(.table(unfinished), by: try backup.definition(of: item, as: unfinished), session)
-            try TableRows(schema: item.name.schema, name: item.name.name, isVersioned: item.kind == .versioned).read(
-                reader, into: unfinished.quoted
-            ) { statement in
-                try writers.write(statement)
-                sent += UInt64(statement.count)
-                guard ContinuousClock.now - reportedAt > .seconds(5) else { return }
-                reportedAt = .now
-                progress(
-                    "writing \(item.name) into the cluster: \(sent >> 20) MB"
-                        + (sent < total ? " of about \(total >> 20)" : ""))
-            }
+            try TableRowReader(schema: item.name.schema, name: item.name.name, isVersioned: item.kind == .versioned)
+                .read(
+                    reader, into: unfinished.quoted
+                ) { statement in
+                    try writers.write(statement)
+                    sent += UInt64(statement.count)
+                    guard ContinuousClock.now - reportedAt > .seconds(5) else { return }
+                    reportedAt = .now
+                    progress(
+                        "writing \(item.name) into the cluster: \(sent >> 20) MB"
+                            + (sent < total ? " of about \(total >> 20)" : ""))
+                }
             let count = try writers.finish()
             tables.append(TableResult(table: "\(item.name)", restoredAs: "\(new)", rows: count - written))
             written = count

@@ -139,14 +139,14 @@ struct Adoption {
         if isOnSameDisk {
             try DurableFile.move(server.dataDirectory, to: paths.data)
         } else {
-            try DurableFile.makeLink(at: paths.data, to: try OwnDisk.moveDown(server.dataDirectory))
+            try DurableFile.makeLink(at: paths.data, to: try NestedDataDirectory.moveDown(server.dataDirectory))
         }
-        _ = try NewCluster(
+        _ = try ClusterBootstrap(
             configuration: configuration, port: configuration.peerBinding.port, logger: Logger(label: "wolfscale")
         )
         .make(
             in: paths.dataDirectory + "/wal", log: LogID(UInt64.random(in: 0 ... .max)),
-            holding: NewCluster.Data(state: GTIDState(held.position.gtids)))
+            holding: ClusterBootstrap.Data(state: GTIDState(held.position.gtids)))
         try giveToOwner()
     }
 
@@ -183,7 +183,7 @@ struct Adoption {
             } else if !files.fileExists(atPath: server.dataDirectory) {
                 try DurableFile.move(paths.data, to: server.dataDirectory)
             }
-            try OwnDisk.moveUp(server.dataDirectory)
+            try NestedDataDirectory.moveUp(server.dataDirectory)
             try CopyReceiver.removeMark(in: server.dataDirectory)
             if agent != nil {
                 try moveBinlogs(to: paths.dataDirectory + "/binlogs-of-failed-adoption")

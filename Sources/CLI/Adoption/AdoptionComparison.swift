@@ -45,7 +45,7 @@ struct AdoptionComparison {
         var changed: [String: String] = [:]
         for name in server.profile.variables.keys where ServerVariableOwner(name) != .layout {
             guard !TrialServer.replacedPrefixes.contains(where: name.hasPrefix) else { continue }
-            let value = new.variables[name].map { DatabaseRules.correction(of: name, $0) ?? $0 } ?? "unknown"
+            let value = new.variables[name].map { ServerRoleRequirements.correction(of: name, $0) ?? $0 } ?? "unknown"
             if value != options.value(of: name, for: paths) { changed[name] = value }
         }
         return changed

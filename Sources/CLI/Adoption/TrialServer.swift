@@ -31,7 +31,7 @@ struct TrialServer {
         let paths = ServerPaths(dataDirectory: folder)
         var options = try options(paths)
         options.extra =
-            plugins.map { "plugin_load_add=\($0)" } + ScratchOptions.make(from: adopted.lines(for: paths)) + [
+            plugins.map { "plugin_load_add=\($0)" } + ScratchServerOptions.make(from: adopted.lines(for: paths)) + [
                 "extra_port=0"
             ]
 

@@ -86,7 +86,8 @@ struct BackupCommand: AsyncParsableCommand {
             }
             print(table.render())
             for (index, interval) in intervals.reversed().enumerated() {
-                let moments = "\(Moment.show(interval.since)) until \(Moment.show(interval.until))"
+                let moments =
+                    "\(RestoreTimeFormat.show(interval.since)) until \(RestoreTimeFormat.show(interval.until))"
                 print(index == 0 ? "\nYou can restore any moment since \(moments)" : "and any since \(moments)")
             }
         }
@@ -162,7 +163,7 @@ struct BucketVersionOptions: ParsableArguments {
     var storedBefore: String?
 
     func cutoff() throws -> Date? {
-        try storedBefore.map { try Moment.read($0, option: "--stored-before") }
+        try storedBefore.map { try RestoreTimeFormat.read($0, option: "--stored-before") }
             ?? (includeDeleted ? .distantFuture : nil)
     }
 }

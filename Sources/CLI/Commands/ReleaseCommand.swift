@@ -97,8 +97,8 @@ struct ReleaseCommand: ParsableCommand {
         let files = FileManager.default
         let source = URL(fileURLWithPath: data).resolvingSymlinksInPath().path
         let target = URL(fileURLWithPath: to).resolvingSymlinksInPath().path
-        if OwnDisk.isFolder(source, of: target) {
-            try OwnDisk.moveUp(target)
+        if NestedDataDirectory.isFolder(source, of: target) {
+            try NestedDataDirectory.moveUp(target)
         } else if source != target {
             if files.fileExists(atPath: to) {
                 guard try files.contentsOfDirectory(atPath: to).isEmpty else {

@@ -53,7 +53,7 @@ struct RestoreCommand: AsyncParsableCommand {
                 throw CommandFailure("--inspect starts a server for all data; leave out --table and --schema")
             }
             let configuration = try options.load()
-            let backup = RestoredBackup(catalog: try catalog(for: configuration), target: target)
+            let backup = RestoreSource(catalog: try catalog(for: configuration), target: target)
             return try await tables.run(request, backup, configuration, directory: dataDir?.path)
         }
         // The scratch server needs the original server options, such as the page size.
@@ -69,7 +69,7 @@ struct RestoreCommand: AsyncParsableCommand {
         let point: RestorePoint
         do {
             point = try RestorePoint.find(target, in: catalog)
-            let moment = point.time.map { ", written at \(Moment.show($0))" } ?? ""
+            let moment = point.time.map { ", written at \(RestoreTimeFormat.show($0))" } ?? ""
             if !isSilent {
                 printUnbuffered("restoring the copy \(point.copy.id) and the log to entry \(point.end)\(moment)")
             }

@@ -27,8 +27,8 @@ struct TableRestoreOptions: ParsableArguments {
     @Flag(help: "Print what was restored as JSON, and nothing else.") var json = false
 
     /// The tables to restore; nil for a restore of the whole data directory.
-    func request(_ options: ConfigurationOptions) throws -> RestoredTables? {
-        let selection: RestoredTables.Selection
+    func request(_ options: ConfigurationOptions) throws -> TableRestoreRequest? {
+        let selection: TableRestoreRequest.Selection
         switch (table.isEmpty, schema) {
         case (true, nil):
             guard newName == nil else { throw CommandFailure("--as needs --table or --schema") }
@@ -45,13 +45,11 @@ struct TableRestoreOptions: ParsableArguments {
                     return name
                 })
         }
-        do throws(RestoredTables.Failure) { return try RestoredTables(selection, as: newName) } catch {
-            throw CommandFailure(error.description)
-        }
+        return try TableRestoreRequest(selection, as: newName)
     }
 
     func run(
-        _ request: RestoredTables, _ backup: RestoredBackup, _ configuration: Configuration, directory: String?
+        _ request: TableRestoreRequest, _ backup: RestoreSource, _ configuration: Configuration, directory: String?
     ) async throws {
         StandardErrorLog.bootstrap(level: .error, format: .text)
         let say: @Sendable (String) -> Void = { [json] text in if !json { printUnbuffered(text) } }
@@ -90,8 +88,8 @@ struct TableRestoreOptions: ParsableArguments {
 extension RestorePoint {
     /// Describes the restore point for messages.
     fileprivate func moment(_ target: RestoreTarget) -> String {
-        if case .time(let time) = target { return Moment.show(time) }
-        let time = time.map { Moment.show($0) }
+        if case .time(let time) = target { return RestoreTimeFormat.show(time) }
+        let time = time.map { RestoreTimeFormat.show($0) }
         return gtid.map { gtid in "GTID \(gtid)" + (time.map { ", written at \($0)" } ?? "") } ?? time ?? "the end"
     }
 }

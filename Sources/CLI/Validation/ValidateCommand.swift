@@ -184,7 +184,7 @@ struct MachineChecks {
             let session = try SQLSession(
                 isManaged ? RestoredServer(paths: paths).login() : configuration.attachedAdministration())
             defer { session.close() }
-            return try DatabaseControl.excessRights(of: configuration.database.user, session).map {
+            return try DatabaseControl.excessPrivileges(of: configuration.database.user, session).map {
                 Check("database.user", .warning, $0)
             }
         } catch { return [] }

@@ -17,7 +17,7 @@ extension Bridge {
         }
     }
 
-    mutating func finishedFollowing(_ step: FollowStep, _ outcome: BridgeOutcome) {
+    mutating func finishedFollowing(_ step: StandbySiteStep, _ outcome: BridgeOutcome) {
         switch (step, outcome) {
         case (.closing, .done):
             isClosed = true

@@ -72,7 +72,7 @@ extension Bridge {
         if site == .open { setSite(.asFound) }
     }
 
-    mutating func finishedSourcing(_ step: SourceStep, _ term: Term, _ outcome: BridgeOutcome) {
+    mutating func finishedSourcing(_ step: SiteCaptureStep, _ term: Term, _ outcome: BridgeOutcome) {
         switch (step, outcome) {
         case (.connecting(let id), .done):
             setSite(.open)

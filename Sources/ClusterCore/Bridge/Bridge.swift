@@ -14,7 +14,7 @@ public struct Bridge: RoleMachine, RoleTransitions, Hashable {
     public internal(set) var state = BridgeState.waiting
     public private(set) var leadership: LeadershipView = .unknown(term: .zero)
     /// Whether this agent allows the site's Galera nodes to take writes.
-    public internal(set) var site = SitePolicy.untouched
+    public internal(set) var site = SiteWritePolicy.untouched
     public private(set) var endpoint: EndpointID?
 
     var noEndpointReason = "no endpoint has been probed yet"
@@ -191,7 +191,7 @@ public struct Bridge: RoleMachine, RoleTransitions, Hashable {
 
     // MARK: Shared transitions
 
-    mutating func setSite(_ policy: SitePolicy) {
+    mutating func setSite(_ policy: SiteWritePolicy) {
         if policy == .open { isClosed = false }
         site = policy
         output.effects.site = policy

@@ -3,11 +3,11 @@ public enum BridgeState: Sendable, Hashable {
     /// The leader is not known yet, or no Galera node is usable. The agent leaves the site unchanged.
     case waiting
     /// The site is a standby that applies the log, or is becoming one.
-    case following(FollowStep)
+    case following(StandbySiteStep)
     /// This agent leads, and its site is becoming the primary.
     case promoting(SitePromotionStep, term: Term)
     /// The site is the primary: it takes writes, which the agent captures into the log.
-    case sourcing(SourceStep, term: Term)
+    case sourcing(SiteCaptureStep, term: Term)
     /// The primary site is stopping writes for a switchover.
     case draining(SiteDrainStep, term: Term, target: NodeNumber?)
     /// This agent no longer leads. Its site is made read-only, and waits for a leader to be known.
@@ -58,7 +58,7 @@ public enum BridgeState: Sendable, Hashable {
 }
 
 /// The steps that make a site a replicating standby. The first two are skipped when only its channel is restarted.
-public enum FollowStep: Sendable, Hashable {
+public enum StandbySiteStep: Sendable, Hashable {
     /// `read_only` is switched on at every node.
     case closing
     /// The site's history is compared with the log.
@@ -94,7 +94,7 @@ public enum SitePromotionStep: Sendable, Hashable {
     case opening(EndpointID)
 }
 
-public enum SourceStep: Sendable, Hashable {
+public enum SiteCaptureStep: Sendable, Hashable {
     case connecting(EndpointID)
     case running(EndpointID)
     case searching(reason: String)

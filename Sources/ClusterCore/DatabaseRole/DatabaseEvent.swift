@@ -79,13 +79,13 @@ public enum DatabaseAction: Sendable, Hashable {
 /// The result of a ``DatabaseAction``.
 public enum DatabaseOutcome: Sendable, Hashable {
     case done
-    case started(StartOutcome)
+    case started(ServerStartOutcome)
     case killed
     case inspected(HistoryComparison)
     case failed(reason: String)
 }
 
-public enum StartOutcome: Sendable, Hashable {
+public enum ServerStartOutcome: Sendable, Hashable {
     /// A new, read-only server process has started. Crash recovery has truncated its unacknowledged transactions.
     case fresh
     /// The server was already running, read-only and with semi-sync off.
@@ -102,6 +102,6 @@ public enum HistoryComparison: Sendable, Hashable {
     case contained
     /// The database has transactions that are missing from the committed log.
     case orphans([GTID])
-    /// The database must be rebuilt: the log was purged past its position, or its data is in doubt (``Doubt``).
+    /// The database must be rebuilt: the log was purged past its position, or its data is in doubt (``IntegrityDoubt``).
     case purged(reason: String)
 }

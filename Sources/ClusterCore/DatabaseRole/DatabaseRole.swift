@@ -152,7 +152,7 @@ public struct DatabaseRole: RoleMachine, RoleTransitions, Hashable {
         }
     }
 
-    private mutating func started(_ outcome: StartOutcome) {
+    private mutating func started(_ outcome: ServerStartOutcome) {
         switch outcome {
         case .fresh, .adoptedReplica:
             note(outcome == .fresh ? .started : .adopted, "read-only, waiting to be compared with the log")

@@ -115,3 +115,18 @@ extension Membership {
         return state
     }
 }
+
+/// Records in the membership that the Galera nodes of a member's site may be writable.
+public struct LeaseRecord: Sendable, Hashable, Codable {
+    /// How long the nodes stay writable after their agent last heard from a majority.
+    public var durationMS: UInt64
+    /// The term in which the agent announced a clean restart, which extends the lease by ``SiteLease/restartGrace``.
+    public var restartTerm: Term?
+
+    public init(durationMS: UInt64, restartTerm: Term? = nil) {
+        self.durationMS = durationMS
+        self.restartTerm = restartTerm
+    }
+
+    var duration: Duration { .milliseconds(durationMS) }
+}

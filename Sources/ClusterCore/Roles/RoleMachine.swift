@@ -29,14 +29,14 @@ public struct RoleEffects<Action: Sendable & Hashable, NoticeKind: Sendable & Ha
     public typealias Notice = RoleNotice<NoticeKind>
 
     /// Whether the nodes of a Galera site may take writes; nil if unchanged, and always for a single server.
-    public var site: SitePolicy?
-    public var order: RoleOrder<Action>?
+    public var site: SiteWritePolicy?
+    public var order: RoleActionRequest<Action>?
     public var notes: [Notice] = []
     /// Whether Raft may elect this node; nil if unchanged.
     public var mayLead: Bool?
     /// If set, this node gives up leadership, because its database cannot serve for this reason.
     public var resign: String?
-    public var handOver: HandOver?
+    public var handOver: HandoverRequest?
 
     public init() {}
 }
@@ -50,7 +50,7 @@ public struct RoleNotice<Kind: Sendable & Hashable>: Sendable, Hashable {
 }
 
 /// How the agent sets `read_only` on the nodes of its Galera site, including nodes that return after an outage.
-public enum SitePolicy: String, Sendable, Hashable {
+public enum SiteWritePolicy: String, Sendable, Hashable {
     /// The site's role is not known yet, so the agent leaves `read_only` as the administrator set it.
     case untouched
     /// The site takes writes, and nodes that return are made writable.
@@ -64,14 +64,14 @@ public enum SitePolicy: String, Sendable, Hashable {
 }
 
 /// An action to perform on the database. It supersedes the action in flight.
-public struct RoleOrder<Action: Sendable & Hashable>: Sendable, Hashable {
+public struct RoleActionRequest<Action: Sendable & Hashable>: Sendable, Hashable {
     /// Increases with every order, so that the outcome of a superseded order can be ignored.
     public var id: UInt64
     public var action: Action
 }
 
 /// A request to transfer leadership after the database is drained.
-public struct HandOver: Sendable, Hashable {
+public struct HandoverRequest: Sendable, Hashable {
     /// The next leader; nil selects the best successor.
     public var target: NodeNumber?
 }

@@ -30,7 +30,7 @@ extension RoleTransitions {
     mutating func order(_ action: Action) {
         output.lastOrderID += 1
         output.inFlight = action
-        output.effects.order = RoleOrder(id: output.lastOrderID, action: action)
+        output.effects.order = RoleActionRequest(id: output.lastOrderID, action: action)
     }
 
     /// Changes the state, and orders `action` if there is one. The outcome of any earlier action will be ignored.
@@ -45,7 +45,7 @@ extension RoleTransitions {
     }
 
     mutating func resignIfLeader(_ reason: String) { if leadership.isLeader { output.effects.resign = reason } }
-    mutating func handOver(to target: NodeNumber?) { output.effects.handOver = HandOver(target: target) }
+    mutating func handOver(to target: NodeNumber?) { output.effects.handOver = HandoverRequest(target: target) }
 }
 
 extension [GTID] {

@@ -153,14 +153,15 @@ extension ComparedTable {
     package static func find(
         only: String? = nil, needsKey: Bool = true, _ session: SQLSession
     ) throws(SQLError) -> Inventory {
-        var found = try find(in: TableRange(only: only.flatMap { TableRange.Name($0) }), needsKey: needsKey, session)
+        var found = try find(
+            in: TableNameRange(only: only.flatMap { TableNameRange.Name($0) }), needsKey: needsKey, session)
         if let only { found.tables.removeAll { $0.description != only } }
         return found
     }
 
     /// Each statement reads one table of `information_schema`. With joins, the server would compare all of their rows with each other.
     package static func find(
-        in range: TableRange, needsKey: Bool = true, _ session: SQLSession
+        in range: TableNameRange, needsKey: Bool = true, _ session: SQLSession
     ) throws(SQLError) -> Inventory {
         let columns = try Dictionary(
             grouping: session.query(
@@ -169,14 +170,14 @@ extension ComparedTable {
                 FROM information_schema.COLUMNS WHERE \(range.condition()) \
                 ORDER BY TABLE_SCHEMA, TABLE_NAME, ORDINAL_POSITION
                 """
-            ).rows, by: { TableRange.Name($0) })
+            ).rows, by: { TableNameRange.Name($0) })
         let keys = try Dictionary(
             grouping: session.query(
                 """
                 SELECT TABLE_SCHEMA, TABLE_NAME, COLUMN_NAME FROM information_schema.STATISTICS \
                 WHERE INDEX_NAME = 'PRIMARY' AND \(range.condition()) ORDER BY TABLE_SCHEMA, TABLE_NAME, SEQ_IN_INDEX
                 """
-            ).rows, by: { TableRange.Name($0) })
+            ).rows, by: { TableNameRange.Name($0) })
         var found = Inventory()
         for row in try session.query(
             """
@@ -185,7 +186,7 @@ extension ComparedTable {
             ORDER BY TABLE_SCHEMA, TABLE_NAME
             """
         ).rows {
-            guard let name = TableRange.Name(row) else { continue }
+            guard let name = TableNameRange.Name(row) else { continue }
             if row[2] == nil || columns[name] == nil, let reason = try whyUnreadable(name, session) {
                 found.unreadable.append((name.description, reason))
                 continue
@@ -207,7 +208,7 @@ extension ComparedTable {
         return found
     }
 
-    private static func whyUnreadable(_ name: TableRange.Name, _ session: SQLSession) throws(SQLError) -> String? {
+    private static func whyUnreadable(_ name: TableNameRange.Name, _ session: SQLSession) throws(SQLError) -> String? {
         do throws(SQLError) {
             try session.query("SELECT 1 FROM \(name.quoted) LIMIT 0")
             return nil
@@ -218,7 +219,7 @@ extension ComparedTable {
     }
 
     /// - Parameter columns: Rows with the schema, the table, the column, its type and whether it is virtual.
-    private init(_ name: TableRange.Name, columns: [[String?]], key: [String]) {
+    private init(_ name: TableNameRange.Name, columns: [[String?]], key: [String]) {
         var types: [String: String] = [:]
         self.init(schema: name.schema, name: name.table, columns: [], key: [])
         for row in columns {
@@ -236,13 +237,13 @@ extension ComparedTable {
 }
 
 /// One checksum, as one server computed it.
-package struct TableCheck: Codable, Sendable, Hashable {
+package struct ChecksumResult: Codable, Sendable, Hashable {
     package var item: String
     package var rows: String
     package var checksum: String
 }
 
-extension TableCheck {
+extension ChecksumResult {
     /// Wraps a plain name, for responses that list names instead of checksums.
     package init(name: String) { self.init(item: name, rows: "", checksum: "") }
 
@@ -250,11 +251,11 @@ extension TableCheck {
         self.init(item: row[0] ?? "", rows: row[1] ?? "", checksum: row[2] ?? "")
     }
 
-    package static func read(run: String, _ session: SQLSession) throws(SQLError) -> [TableCheck] {
+    package static func read(run: String, _ session: SQLSession) throws(SQLError) -> [ChecksumResult] {
         do throws(SQLError) {
             return try session.execute(
                 "SELECT item, found, crc FROM \(ComparedTable.results) WHERE run = ? ORDER BY item", [.string(run)]
-            ).rows.map(TableCheck.init)
+            ).rows.map(ChecksumResult.init)
         } catch {
             // A server that lacks the checksum table has no results.
             if error.errno == 1146 { return [] }
@@ -263,7 +264,7 @@ extension TableCheck {
     }
 
     /// The items that differ or are missing from one list; nil if a list may have been truncated at `max`.
-    package static func differing(_ one: [TableCheck], _ other: [TableCheck], max: Int) -> [String]? {
+    package static func differing(_ one: [ChecksumResult], _ other: [ChecksumResult], max: Int) -> [String]? {
         guard one.count < max, other.count < max else { return nil }
         return Set(Set(one).symmetricDifference(other).map(\.item)).sorted()
     }

@@ -44,7 +44,7 @@ package enum CreateTableStatement {
                 if value.contains(UInt8(ascii: "?")), let literal, let exact = try exactValue(literal),
                     exact.unicodeScalars.contains(where: { $0.value > 0xFFFF })
                 {
-                    result += TableRange.literal(exact).utf8
+                    result += TableNameRange.literal(exact).utf8
                     continue
                 }
             } else if rest.removeFirst() == UInt8(ascii: "\n") {

@@ -31,7 +31,7 @@ package struct DatabaseObject: Codable, Equatable, Sendable {
 }
 
 /// Creates accounts, triggers, routines, views and events on a server.
-package struct ObjectWriter {
+package struct SchemaObjectWriter {
     /// A session with administrative privileges on the target server.
     private let cluster: SQLSession
     private let note: (_ name: String, _ error: SQLError) -> Void
@@ -94,7 +94,7 @@ package struct ObjectWriter {
 }
 
 /// Reads the definitions of a server's accounts, triggers, routines, views and events.
-package struct ObjectReader {
+package struct SchemaObjectReader {
     private let source: SQLSession
     private let includes: (_ schema: String) -> Bool
     private let note: (_ name: String, _ error: SQLError) -> Void

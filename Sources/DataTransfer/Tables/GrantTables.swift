@@ -137,7 +137,7 @@ package struct GrantTables: Codable, Equatable, Sendable {
     ) throws(SQLError) {
         for start in stride(from: 0, to: rows.count, by: rowsPerStatement) {
             let list = rows[start...].prefix(rowsPerStatement).map { row in
-                "(" + row.map { $0.map(TableRange.literal) ?? "NULL" }.joined(separator: ", ") + ")"
+                "(" + row.map { $0.map(TableNameRange.literal) ?? "NULL" }.joined(separator: ", ") + ")"
             }
             try session.query(head + list.joined(separator: ", ") + tail)
         }

@@ -88,8 +88,8 @@ package final class RowSnapshot: Sendable {
     }
 
     /// Runs a checksum query of ``ComparedTable`` in the snapshot.
-    package func checksums(_ query: String) async throws(SQLError) -> [TableCheck] {
-        try await read { session throws(SQLError) in try session.query(query).rows.map(TableCheck.init) }
+    package func checksums(_ query: String) async throws(SQLError) -> [ChecksumResult] {
+        try await read { session throws(SQLError) in try session.query(query).rows.map(ChecksumResult.init) }
     }
 
     /// The GTID position of a session's consistent snapshot.

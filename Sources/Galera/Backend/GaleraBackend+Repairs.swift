@@ -40,7 +40,7 @@ extension GaleraBackend: SiteRepair {
     /// abandoned without an export and the administrator's consent. (I19)
     private func adoptNewCluster(acceptingOrphans: Bool) async throws(AdministrationError) {
         do {
-            let found = try await SiteCluster.find(configuration, bridge)
+            let found = try await SiteReloadTarget.find(configuration, bridge)
             guard let known = site.galeraIdentity else {
                 throw AgentError("this agent is not a member of the bridge; run `wolfscale join` first")
             }

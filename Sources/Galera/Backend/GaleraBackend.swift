@@ -6,7 +6,6 @@ import MariaDBWire
 import Orphans
 import Platform
 import Probes
-import Proxy
 import Reconciler
 import ReplicatedLog
 import Replication
@@ -68,7 +67,7 @@ package final class GaleraBackend: DatabaseBackend {
 
     package var appliedLSN: LSN { site.isSource ? cluster.committed : bridge.channel.applied }
     package var orphans: OrphanExport? { exporter.latest }
-    package var comparison: (any RowComparison)? { verification }
+    package var comparison: (any VerificationBackend)? { verification }
 
     // MARK: Leadership
 
@@ -102,7 +101,7 @@ package final class GaleraBackend: DatabaseBackend {
         bridge.monitor.readReports()
         guard peer == cluster.leader else { return }
         bridge.channel.primarySiteCommitted(through: report.applied)
-        verification.heard(report.verification)
+        verification.adopt(report.verification)
         if let events = report.siteEvents { site.events = events }
     }
 
@@ -117,7 +116,7 @@ package final class GaleraBackend: DatabaseBackend {
 
     package func answer(_ request: PeerRequest) async -> PeerAnswer? {
         guard case .site(_, let request) = request else { return nil }
-        return await verification.fed.answer(request)
+        return await verification.standby.answer(request)
     }
 
     package func openCopy(for id: String) -> CopyStream { copies.open(for: id) }
@@ -152,7 +151,7 @@ package final class GaleraBackend: DatabaseBackend {
         if case .following(.running(let id)) = site.state { site[id] } else { nil }
     }
 
-    package var resultSettings: ResultSettings? { (readableNode ?? site.chosen)?.observation?.resultSettings }
+    package var resultSettings: QueryResultSettings? { (readableNode ?? site.chosen)?.observation?.resultSettings }
     package var writableAddress: BackendAddress? { writableNode.map { .tcp(host: $0.host, port: $0.port) } }
 
     package var readableAddress: (address: BackendAddress, secondsBehind: Int)? {

@@ -100,7 +100,7 @@ final class SiteOrphanExporter: SiteComponent {
     /// The chosen node. Throws unless the site is diverged.
     func divergedEndpoint() throws -> SiteEndpoint {
         if case .diverged = site.state, let endpoint = site.chosen { return endpoint }
-        throw ControlError.wrongState("the site is \(site.state.name), or none of its nodes is usable")
+        throw ServerControlError.wrongState("the site is \(site.state.name), or none of its nodes is usable")
     }
 
     /// The last entry that a diverged log shares with the leader's; nil when the log has not diverged.
@@ -169,7 +169,7 @@ final class SiteOrphanExporter: SiteComponent {
             var source = site.binlogSource(
                 endpoint, after: GTIDPosition(position.gtids.compactMap(seen.binlogState.name(of:))))
             source.gtidStrictMode = false
-            _ = try await OrphanReader.read(source, skipping: start, to: draft.directory)
+            _ = try await OrphanBinlogDumper.read(source, skipping: start, to: draft.directory)
         }
         let oldest = seen.binlogStart ?? GTIDPosition()
         var first = start

@@ -46,7 +46,7 @@ final class StrayWriteDetector: SiteComponent {
 
     /// - Returns: false if one of the site's own transactions may have changed data.
     private func acceptMaintenance(in domain: UInt32) async throws -> Bool {
-        guard let endpoint = site.chosen else { throw ControlError.wrongState("no node of this site is usable") }
+        guard let endpoint = site.chosen else { throw ServerControlError.wrongState("no node of this site is usable") }
         let seen = try await site.observe(endpoint, inSync: true)
         var start = seen.binlogState.position.excluding(domain)
         if let known = try await site.position(through: cluster.committed)[domain] { start.advance(to: known) }

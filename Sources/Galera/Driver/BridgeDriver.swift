@@ -11,8 +11,8 @@ import Replication
 
 /// Performs the actions of the ``Bridge`` state machine, by passing each to the responsible component.
 @NodeLoop
-package final class BridgeDriver: SiteComponent, RoleExecutor {
-    package typealias Machine = Bridge
+final class BridgeDriver: SiteComponent, RoleExecutor {
+    typealias Machine = Bridge
 
     let site: GaleraSite
     let capture: BridgeCapture
@@ -80,11 +80,11 @@ package final class BridgeDriver: SiteComponent, RoleExecutor {
 
     // MARK: Executing the state machine's effects
 
-    package var vetoesLeadership: Bool { site.lease.awaitsRestart }
-    package func handOver(to target: NodeNumber?) { switchover.handOver(to: target) }
-    package func willApply(_ effects: BridgeEffects) { if site.state.isRunning { attempts = BridgeRetryPolicy() } }
+    var vetoesLeadership: Bool { site.lease.awaitsRestart }
+    func handOver(to target: NodeNumber?) { switchover.handOver(to: target) }
+    func willApply(_ effects: BridgeEffects) { if site.state.isRunning { attempts = BridgeRetryPolicy() } }
 
-    package func perform(_ action: BridgeAction) async throws -> BridgeOutcome {
+    func perform(_ action: BridgeAction) async throws -> BridgeOutcome {
         switch action {
         case .close:
             defer {
@@ -110,7 +110,7 @@ package final class BridgeDriver: SiteComponent, RoleExecutor {
         return .done
     }
 
-    package func failed(_ action: BridgeAction, _ error: any Error) -> BridgeOutcome {
+    func failed(_ action: BridgeAction, _ error: any Error) -> BridgeOutcome {
         logger.log(level: attempts.failed("\(error)") ? .warning : .debug, "bridge: \(action) failed: \(error)")
         return .failed(reason: "\(error)")
     }
@@ -118,7 +118,7 @@ package final class BridgeDriver: SiteComponent, RoleExecutor {
     /// Hides an interim leader from a site that still holds the lease, as after a restart or a partition. That leader
     /// will hand leadership back; following it would fence the site, and turn its unshipped writes into orphans. A real
     /// successor removes the lease record.
-    package func effectiveLeadership(_ view: LeadershipView) -> LeadershipView {
+    func effectiveLeadership(_ view: LeadershipView) -> LeadershipView {
         if case .follower(let term, _) = view, site.lease.isRecorded {
             switch site.state {
             case .waiting, .promoting, .sourcing, .fenced: return .unknown(term: term)
@@ -128,7 +128,7 @@ package final class BridgeDriver: SiteComponent, RoleExecutor {
         return view
     }
 
-    package func report(_ notice: BridgeNotice) {
+    func report(_ notice: BridgeNotice) {
         var note = notice
         note.reason = named(note.reason)
         switchover.handle(note)
@@ -149,7 +149,7 @@ package final class BridgeDriver: SiteComponent, RoleExecutor {
 extension BridgeDriver: GaleraSiteDelegate {
     var channelHolder: EndpointID? { channel.holder }
 
-    var neededBinlogs: BinlogNeed? {
+    var neededBinlogs: BinlogRequirement? {
         switch site.state {
         case .promoting(.connecting, _), .promoting(.opening, _), .sourcing, .draining:
             (capture.isAttached ? capture.captured : capture.resumePosition).map(site.need)

@@ -31,7 +31,7 @@ final class ScheduledEventKeeper: SiteComponent {
         let writable = site.endpoints.filter(\.isWritable)
         // Just after a promotion, no probe has seen a writable node yet, so the next check is not delayed.
         if !writable.isEmpty { job.postpone(by: Self.interval) }
-        var nodes: [SiteEvents.Node] = []
+        var nodes: [SiteEventSchedulerState.Node] = []
         for endpoint in writable {
             let rows = try await endpoint.control.query("SELECT CONCAT(db, '.', name), status FROM mysql.event").rows
             // The node is queried again, because it may have been made writable or fenced since the last probe.
@@ -41,12 +41,12 @@ final class ScheduledEventKeeper: SiteComponent {
             guard let state, state[1] == "0" else { return }
             let pairs = rows.compactMap { row in row[0].flatMap { name in row[1].map { (name, $0) } } }
             nodes.append(
-                SiteEvents.Node(
+                SiteEventSchedulerState.Node(
                     runs: state[0] == "ON",
                     statuses: Dictionary(pairs) { first, _ in first }))
         }
         let isComplete = writable.count == site.endpoints.count
-        guard let plan = SiteEvents.plan(nodes, isComplete: isComplete, known: site.events) else { return }
+        guard let plan = SiteEventSchedulerState.plan(nodes, isComplete: isComplete, known: site.events) else { return }
         site.events = plan.events
         if plan.toEnable != eventsToEnable { (eventsToEnable, attempts) = (plan.toEnable, 0) }
         // Each ALTER EVENT is a replicated transaction, so the attempts are limited.

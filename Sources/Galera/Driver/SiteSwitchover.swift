@@ -22,7 +22,7 @@ protocol SwitchoverSite: AnyObject, Sendable {
     func named(_ text: String) -> String
 }
 
-/// Runs `wolfscale switchover` on a bridge, planned or forced. ``SiteMove`` decides whether the primary site may move,
+/// Runs `wolfscale switchover` on a bridge, planned or forced. ``SiteSwitchoverPolicy`` decides whether the primary site may move,
 /// and how. This type uses only consensus and the ``Bridge`` state machine, never SQL.
 @NodeLoop
 final class SiteSwitchover: NodeComponent {
@@ -122,15 +122,15 @@ final class SiteSwitchover: NodeComponent {
         return target
     }
 
-    private func siteMove(to target: Member) -> SiteMove {
-        SiteMove(
+    private func siteMove(to target: Member) -> SiteSwitchoverPolicy {
+        SiteSwitchoverPolicy(
             source: cluster.isLeader ? asSource : .silent,
             target: target.number == identity.number ? asTarget : targetSite(target),
             from: cluster.isLeader ? identity.nodeID : cluster.sourceSite?.id ?? "the leader", to: target.id)
     }
 
     /// This site's condition as the primary that gives up the writes.
-    private var asSource: SiteMove.Source {
+    private var asSource: SiteSwitchoverPolicy.PrimarySiteCondition {
         switch state {
         case .needsCopy: return .closed
         case .sourcing(.running, _) where site.problemReason == nil:
@@ -141,7 +141,7 @@ final class SiteSwitchover: NodeComponent {
     }
 
     /// This site's condition as the target of a takeover while no leader answers.
-    private var asTarget: SiteMove.Target {
+    private var asTarget: SiteSwitchoverPolicy.TargetSiteCondition {
         switch state {
         case .needsCopy(let reason): .troubled(reason: site.named(reason))
         case .stopped: .troubled(reason: "its agent is stopping")
@@ -151,7 +151,7 @@ final class SiteSwitchover: NodeComponent {
         }
     }
 
-    private func targetSite(_ member: Member) -> SiteMove.Target {
+    private func targetSite(_ member: Member) -> SiteSwitchoverPolicy.TargetSiteCondition {
         guard let report = cluster.recentReport(of: member.number) else { return .silent }
         guard report.database == .replica else {
             return .troubled(

@@ -57,7 +57,7 @@ struct SiteCopyReader {
         try send(.objects(definitions.creations))
         for table in definitions.tables
         where !Self.enginesWithoutRows.contains(table.engine) && !table.isView && !table.isSequence {
-            try TableRows(schema: table.schema, name: table.name, isVersioned: table.isVersioned).read(
+            try TableRowReader(schema: table.schema, name: table.name, isVersioned: table.isVersioned).read(
                 snapshot, into: table.quoted
             ) { try send(table.engine == "InnoDB" ? .rows($0) : .localRows($0)) }
         }
@@ -90,7 +90,7 @@ struct SiteCopyReader {
     ) throws -> (SQLSession, GTIDPosition, Definitions) {
         var before = try definitions(session, &notes)
         for _ in 0..<Self.attemptsMax {
-            let snapshot = try SQLSession.snapshot(login, settings: TableRows.settings)
+            let snapshot = try SQLSession.snapshot(login, settings: TableRowReader.settings)
             guard let position = try RowSnapshot.position(of: snapshot, mayRaisePacketLimit: true) else {
                 throw CopyError(
                     "\(login.address) does not report its binlog position; set log_bin and log_slave_updates there"
@@ -107,7 +107,7 @@ struct SiteCopyReader {
     private func definitions(_ session: SQLSession, _ notes: inout [String]) throws(SQLError) -> Definitions {
         var found: [String] = []
         defer { notes = found }
-        var reader = ObjectReader(source: session, includes: { !BuiltInObjects.isDatabase($0) }) { name, error in
+        var reader = SchemaObjectReader(source: session, includes: { !BuiltInObjects.isDatabase($0) }) { name, error in
             found.append("\(name): \(error.message)")
         }
         reader.replacesAccounts = true

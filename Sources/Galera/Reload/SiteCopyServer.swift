@@ -9,7 +9,7 @@ import WANLink
 /// Serves copies of this site's data to the other sites. Keeps one copy for each, so that it can resume after an
 /// outage.
 @NodeLoop
-package final class SiteCopyServer {
+final class SiteCopyServer {
     private unowned let bridge: BridgeDriver
     private let directory: String
     private let logger: Logger
@@ -23,7 +23,7 @@ package final class SiteCopyServer {
     /// Called before a copy begins.
     private let prepare: @NodeLoop () async throws -> Void
 
-    package init(
+    init(
         _ bridge: BridgeDriver, directory: String, logger: Logger, prepare: @escaping @NodeLoop () async throws -> Void
     ) {
         self.prepare = prepare
@@ -32,7 +32,7 @@ package final class SiteCopyServer {
         self.logger = logger
     }
 
-    package func open(for id: String) -> CopyStream {
+    func open(for id: String) -> CopyStream {
         let ends: (Descriptor, Descriptor)
         do { ends = try Descriptor.socketPair() } catch { return .refused("\(error)") }
         let socket = ends.0
@@ -46,7 +46,7 @@ package final class SiteCopyServer {
                         let reason = "the copy is no longer at the other site, and begins again"
                         try socket.write(SiteCopyFrame.failed(reason).encoded())
                     }
-                } catch let error as ControlError {
+                } catch let error as ServerControlError {
                     try socket.write(SiteCopyFrame.failed("\(error)").encoded())
                 }
             } catch { logger.info("the link to \(id) is down; the copy waits for it", metadata: ["error": "\(error)"]) }
@@ -55,12 +55,12 @@ package final class SiteCopyServer {
         return .socket(ends.1.number)
     }
 
-    package func stop() { for copy in copies.values { copy.spool.close() } }
+    func stop() { for copy in copies.values { copy.spool.close() } }
 
     private func spool(for request: SiteCopyRequest, _ id: String) async throws -> Spool {
         if let copy = copies[id], copy.id == request.id { return copy.spool }
         guard request.offset == 0 else {
-            throw ControlError.wrongState("the agent was restarted during the copy, which begins again")
+            throw ServerControlError.wrongState("the agent was restarted during the copy, which begins again")
         }
         try await prepare()
         let endpoint = try await leastBusyNode()
@@ -72,7 +72,7 @@ package final class SiteCopyServer {
         let free = try DiskSpace(of: directory).availableBytes
         let spool = try Spool(in: directory, unsentBytesMax: free / 2, retainedBytes: Self.inFlightBytesMax)
         copies[id] = (request.id, spool)
-        WorkerThread("site-copy") { [logger, login = bridge.login(to: endpoint)] in
+        WorkerThread("site-copy") { [logger, login = endpoint.login] in
             defer { spool.complete() }
             do {
                 try SiteCopyReader(login).run { try spool.append($0.encoded()) }
@@ -90,7 +90,7 @@ package final class SiteCopyServer {
     private func leastBusyNode() async throws -> SiteEndpoint {
         var best: (endpoint: SiteEndpoint, clients: Int)?
         for endpoint in bridge.site.endpoints
-        where [.healthy, .degraded].contains(endpoint.tracker.assessment.verdict) {
+        where endpoint.verdict.isSynced {
             let clients =
                 try await endpoint.control.query(
                     """
@@ -102,7 +102,7 @@ package final class SiteCopyServer {
             let weight = clients * 2 + (isBusy ? 1 : 0)
             if best.map({ weight < $0.clients }) ?? true { best = (endpoint, weight) }
         }
-        guard let best else { throw ControlError.wrongState("no Galera node of that site can be copied now") }
+        guard let best else { throw ServerControlError.wrongState("no Galera node of that site can be copied now") }
         return best.endpoint
     }
 }

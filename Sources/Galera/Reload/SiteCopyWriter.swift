@@ -20,7 +20,7 @@ final class SiteCopyWriter: Sendable {
     private let nodes: PerNodeWriter
     private let administrator: SQLSession
     private let ownUser: String
-    private let rows: RowWriters
+    private let rows: ParallelRowWriter
     private let state = Mutex(Progress())
     /// The source's accounts; nil if it sends them as statements only.
     private var grantTables: GrantTables? { progress.header?.grantTables }
@@ -43,7 +43,7 @@ final class SiteCopyWriter: Sendable {
             "SET SESSION foreign_key_checks = 0, lock_wait_timeout = 60 /*M!101000 , explicit_defaults_for_timestamp = 1 */",
         ]
         administrator = try SQLSession(login)
-        rows = try RowWriters(node) { try nodes.write(rows: $0) }
+        rows = try ParallelRowWriter(node) { try nodes.write(rows: $0) }
     }
 
     var progress: Progress { state.withLock { $0 } }
@@ -84,7 +84,7 @@ final class SiteCopyWriter: Sendable {
             try rows.finish()
             try writeGrantTables()
             // Create the marker table, which a verification against a third site may already be writing to.
-            try administrator.query(SiteMarks.definition)
+            try administrator.query(MarkerTransactionTable.definition)
             state.withLock { $0.leftOut += more }
         case .failed(let reason): throw CopyError(reason)
         }
@@ -111,7 +111,7 @@ final class SiteCopyWriter: Sendable {
     /// - Returns: the objects that the server refused, each with the reason.
     private func execute(_ objects: [DatabaseObject]) throws(SQLError) -> [String] {
         var failures: [String] = []
-        let writer = ObjectWriter(cluster: administrator) { failures.append("\($0): \($1.message)") }
+        let writer = SchemaObjectWriter(cluster: administrator) { failures.append("\($0): \($1.message)") }
         try writer.create(
             objects.map { object in
                 var object = object
@@ -185,7 +185,7 @@ private final class PerNodeWriter: Sendable {
         }
     }
 
-    /// Executes an INSERT of ``TableRows``. All tables must exist before the first call.
+    /// Executes an INSERT of ``TableRowReader``. All tables must exist before the first call.
     func write(rows statement: [UInt8]) throws {
         writing.lock()
         defer { writing.unlock() }

@@ -9,6 +9,7 @@ import NIOCore
 import Orphans
 import Platform
 import Probes
+import Reconciler
 import ReplicatedLog
 import Replication
 import WANLink
@@ -18,8 +19,8 @@ import WANLink
 /// A marker table shows that a reload is unfinished, so that no agent applies the log to half a copy. The reload's own
 /// writes get GTIDs of this cluster, and are recorded as accepted, like accepted orphans.
 @NodeLoop
-package final class SiteReload: NodeComponent {
-    package let environment: NodeEnvironment
+final class SiteReload: NodeComponent {
+    let environment: NodeEnvironment
     private unowned let bridge: BridgeDriver
     private let timeouts: Timeouts
     private let job: Job
@@ -31,7 +32,7 @@ package final class SiteReload: NodeComponent {
 
     private static let attemptsMax = 10
 
-    package struct Timeouts: Sendable {
+    struct Timeouts: Sendable {
         var retry = Backoff(from: .seconds(2), upTo: .seconds(30))
         var startCheck = Duration.seconds(2)
         var nodePoll = Duration.seconds(1)
@@ -50,7 +51,7 @@ package final class SiteReload: NodeComponent {
         startCheck = environment.jobs.makeJob("the check for an empty site", backoff: .fixed(timeouts.startCheck))
     }
 
-    package var status: SiteReloadStatus {
+    var status: SiteReloadStatus {
         var report = SiteReloadStatus()
         switch job.state {
         case .idle: report.state = .none
@@ -68,13 +69,13 @@ package final class SiteReload: NodeComponent {
     }
 
     /// The progress of a running reload, for `wolfscale status`.
-    package var warning: String? {
+    var warning: String? {
         guard status.state == .running else { return nil }
         return "loading the other site's data: \(status.description)"
             + (status.failure.map { " (again: \($0))" } ?? "")
     }
 
-    package func stop() {
+    func stop() {
         job.cancel()
         writer?.close()
     }
@@ -83,24 +84,24 @@ package final class SiteReload: NodeComponent {
 
     /// Starts a needed reload automatically if nothing can be lost: the site is empty, or a reload was interrupted.
     /// Called periodically.
-    package func runIfNeeded() {
-        if cluster.isLeftBehind, case .following = bridge.bridge.state {
+    func runIfNeeded() {
+        if cluster.isLeftBehind, case .following = bridge.site.state {
             let reason = "the log no longer reaches back to what this site has. Run `wolfscale bridge reload` here"
-            bridge.handle(.reload(reason: reason))
+            bridge.site.reconciler.handle(.reload(reason: reason))
         }
-        guard !job.isRunning, job.state != .failed, case .needsCopy = bridge.bridge.state, obstacle == nil,
+        guard !job.isRunning, job.state != .failed, case .needsCopy = bridge.site.state, obstacle == nil,
             let endpoint = bridge.site.chosen
         else { return }
         startCheck.startIfDue { [self] in
             startCheck.postpone(by: timeouts.startCheck)
-            let isUnfinished = try await ReloadMark.isUnfinished(at: endpoint)
+            let isUnfinished = try await IncompleteReloadMarker.isUnfinished(at: endpoint)
             let mayBegin = isUnfinished ? true : try await Self.isEmpty(endpoint)
             if mayBegin, !job.isRunning { begin() }
         }
     }
 
     /// Why this site cannot be loaded now; nil when it can.
-    package var obstacle: String? {
+    var obstacle: String? {
         guard !cluster.isLeader else {
             return "this site leads. Let the other one lead first: wolfscale switchover"
         }
@@ -115,7 +116,7 @@ package final class SiteReload: NodeComponent {
         return nil
     }
 
-    package func begin() {
+    func begin() {
         (writer, orphanDirectory, job.step) = (nil, nil, "beginning")
         job.reset()
         job.start(attemptsMax: Self.attemptsMax, load) { [self] error in
@@ -135,7 +136,7 @@ package final class SiteReload: NodeComponent {
         logger.notice("loading the other site's data", metadata: ["from": "\(other.id)"])
         let exported = try await awaitExport()
         job.step = "fencing this site"
-        bridge.handle(.reload(reason: "the data of \(other.id)'s site is being loaded"))
+        bridge.site.reconciler.handle(.reload(reason: "the data of \(other.id)'s site is being loaded"))
         let target = try await awaitCluster()
         try await target.fence()
         job.step = "looking for writes that only this site has"
@@ -143,9 +144,9 @@ package final class SiteReload: NodeComponent {
         // A node that has just started does not know the leader yet.
         try await clock.wait(upTo: timeouts.leader, pollingEvery: timeouts.poll) { cluster.leaderMember != nil }
         if cluster.divergedAt != nil {
-            try await bridge.awaitLeaderReport()
-            let held = target.isNew ? GTIDPosition() : try await bridge.look(at: target.endpoint).binlogPosition
-            try bridge.exportDivergedLog(unlessIn: held)
+            try await bridge.exporter.awaitLeaderReport()
+            let held = target.isNew ? GTIDPosition() : try await target.endpoint.observe(inSync: true).binlogPosition
+            try bridge.exporter.exportDivergedLog(unlessIn: held)
         }
         if cluster.isLeftBehind || cluster.divergedAt != nil { try await bridge.consensus.restartLog() }
         try await target.begin(above: lastOwnSequence(target))
@@ -157,7 +158,7 @@ package final class SiteReload: NodeComponent {
         // Accept the reload's own writes before replication starts, so that they do not count as orphans.
         let last = try await target.lastWrite()
         try await setGalera(target.identity(accepting: last), waits: true)
-        try await target.finish(at: position, domains: bridge.domains, with: last)
+        try await target.finish(at: position, domains: bridge.site.domains, with: last)
         // The reload has replaced whatever external sources had written to this site.
         bridge.site.memory.foreignBaseline = nil
         bridge.retry()
@@ -167,9 +168,9 @@ package final class SiteReload: NodeComponent {
     }
 
     /// Waits until all nodes are ready, for example after a restart or a state transfer.
-    private func awaitCluster() async throws -> SiteCluster {
+    private func awaitCluster() async throws -> SiteReloadTarget {
         while true {
-            do { return try await SiteCluster.find(configuration, bridge) } catch let error as ControlError {
+            do { return try await SiteReloadTarget.find(configuration, bridge) } catch let error as ServerControlError {
                 job.step = "waiting: \(error)"
                 try await clock.sleep(for: timeouts.nodePoll)
             }
@@ -177,60 +178,65 @@ package final class SiteReload: NodeComponent {
     }
 
     /// The log's last sequence number in this cluster's GTID domain. New transactions must come after it.
-    private func lastOwnSequence(_ target: SiteCluster) async throws -> UInt64 {
-        try await bridge.position(through: cluster.last)[target.domain]?.sequence ?? 0
+    private func lastOwnSequence(_ target: SiteReloadTarget) async throws -> UInt64 {
+        try await bridge.site.position(through: cluster.last)[target.domain]?.sequence ?? 0
     }
 
     /// Waits for the automatic export of a diverged site's orphans; nil if the site has not diverged.
     private func awaitExport() async throws -> OrphanExport? {
         try await clock.wait(upTo: timeouts.export, pollingEvery: timeouts.poll) {
-            guard case .diverged = bridge.bridge.state, bridge.orphans == nil else { return true }
+            guard case .diverged = bridge.site.state, bridge.exporter.latest == nil else { return true }
             job.step = "exporting the writes that only this site has"
             return false
         }
-        guard case .diverged = bridge.bridge.state else { return nil }
+        guard case .diverged = bridge.site.state else { return nil }
         // An administrator may have written more since the first export.
-        if bridge.site.chosen != nil { _ = try await bridge.currentExport() }
-        return bridge.orphans
+        if bridge.site.chosen != nil { _ = try await bridge.exporter.currentExport() }
+        return bridge.exporter.latest
     }
 
-    private func exportOrphans(of target: SiteCluster, unless exported: OrphanExport?) async throws -> OrphanExport? {
+    private func exportOrphans(of target: SiteReloadTarget, unless exported: OrphanExport?) async throws
+        -> OrphanExport?
+    {
         let endpoint = bridge.site.chosen ?? target.endpoint
-        guard try await !ReloadMark.isUnfinished(at: endpoint) else { return nil }
+        guard try await !IncompleteReloadMarker.isUnfinished(at: endpoint) else { return nil }
         if target.isNew {
             // A new cluster may have restarted its GTID sequence, so its GTIDs cannot be compared with the log.
-            return try await Self.isEmpty(endpoint) ? nil : bridge.exportOrphans(from: endpoint, wasSetBack: true)
+            return try await Self.isEmpty(endpoint)
+                ? nil : bridge.exporter.exportOrphans(from: endpoint, wasSetBack: true)
         }
         if let exported { return exported }
-        if try await wasSetBack(endpoint) { return try await bridge.exportOrphans(from: endpoint, wasSetBack: true) }
-        return try await hasOrphans(endpoint) ? bridge.exportOrphans(from: endpoint) : nil
+        if try await wasSetBack(endpoint) {
+            return try await bridge.exporter.exportOrphans(from: endpoint, wasSetBack: true)
+        }
+        return try await hasOrphans(endpoint) ? bridge.exporter.exportOrphans(from: endpoint) : nil
     }
 
     private func hasOrphans(_ endpoint: SiteEndpoint) async throws -> Bool {
-        switch try await bridge.compare(endpoint, through: .zero) {
+        switch try await bridge.channel.comparator.compare(endpoint, through: .zero) {
         case .orphans: return true
         case .contained: return false
         case .needsCopy:
             // A site that lacks something may still hold writes that no other site has.
-            guard let domain = bridge.identity?.domain, try await !Self.isEmpty(endpoint),
-                let own = try await bridge.observe(endpoint, inSync: true).binlogState.position[domain]
+            guard let domain = bridge.site.galeraIdentity?.domain, try await !Self.isEmpty(endpoint),
+                let own = try await bridge.site.observe(endpoint, inSync: true).binlogState.position[domain]
             else { return false }
-            return try await !bridge.position(through: cluster.committed).covers(own)
+            return try await !bridge.site.position(through: cluster.committed).covers(own)
         }
     }
 
     /// Fences a cluster with a new UUID, and exports all that it wrote itself.
-    package func exportOwnWrites(of target: SiteCluster) async throws {
+    func exportOwnWrites(of target: SiteReloadTarget) async throws {
         try await target.fence()
-        let export = try await bridge.exportOrphans(from: target.endpoint, wasSetBack: true)
+        let export = try await bridge.exporter.exportOrphans(from: target.endpoint, wasSetBack: true)
         history.record("bridge.retry", "the writes of the new cluster are exported to \(export.directory)")
     }
 
     /// Whether the cluster wrote under GTIDs that the log has already.
     private func wasSetBack(_ endpoint: SiteEndpoint) async throws -> Bool {
-        guard let domain = bridge.identity?.domain else { return false }
-        let seen = try await bridge.observe(endpoint, inSync: true)
-        let logged = try await bridge.position(through: cluster.committed)
+        guard let domain = bridge.site.galeraIdentity?.domain else { return false }
+        let seen = try await bridge.site.observe(endpoint, inSync: true)
+        let logged = try await bridge.site.position(through: cluster.committed)
         guard let own = seen.binlogState.position[domain], let last = logged[domain] else {
             return false
         }
@@ -240,8 +246,8 @@ package final class SiteReload: NodeComponent {
     /// Waits until the log has every transaction of the copy. One that it lacks would look like an orphan of this site.
     private func awaitLog(_ position: GTIDPosition) async throws {
         while true {
-            let logged = try await bridge.position(through: cluster.committed)
-            if position.gtids.allSatisfy({ !bridge.domains.contains($0.domain) || logged.covers($0) }) {
+            let logged = try await bridge.site.position(through: cluster.committed)
+            if position.gtids.allSatisfy({ !bridge.site.domains.contains($0.domain) || logged.covers($0) }) {
                 return
             }
             try await clock.sleep(for: timeouts.poll)
@@ -251,7 +257,7 @@ package final class SiteReload: NodeComponent {
     /// Records this site's Galera identity in the membership, and returns when this node has the new membership.
     ///
     /// - Parameter waits: Whether to wait for an unreachable leader instead of failing.
-    package func setGalera(_ galera: GaleraIdentity, waits: Bool = false) async throws {
+    func setGalera(_ galera: GaleraIdentity, waits: Bool = false) async throws {
         let taken = cluster.membership.members.first {
             $0.number != identity.number && $0.galera?.stateID == galera.stateID
         }
@@ -290,7 +296,7 @@ package final class SiteReload: NodeComponent {
     // MARK: Receiving the copy
 
     /// Receives and writes the copy, reconnecting after each outage. Returns its GTID position.
-    private func fetch(from other: Member, into target: SiteCluster) async throws -> GTIDPosition {
+    private func fetch(from other: Member, into target: SiteReloadTarget) async throws -> GTIDPosition {
         let writer = try await BlockingThread.run("site-copy") {
             [login = target.login, nodes = target.nodes] in
             try SiteCopyWriter(to: login, of: nodes)

@@ -182,9 +182,9 @@ package struct SitePreparation {
     private func align(_ node: ConnectedNode, domain: UInt32) throws(SQLError) {
         let state = try node.session.query("SELECT @@gtid_binlog_state").scalar.flatMap { GTIDState($0) }
         let last = state?.position[domain]?.sequence ?? 0
-        try node.session.query(SiteMarks.definition)
+        try node.session.query(MarkerTransactionTable.definition)
         try node.session.query("SET SESSION wsrep_gtid_seq_no = \(last + Self.sequenceGap)")
-        try SiteMarks.write(node.session)
+        try MarkerTransactionTable.write(node.session)
     }
 
     /// How far the GTID sequence jumps: further than unaligned nodes can have drifted apart.
@@ -233,7 +233,7 @@ package struct SitePreparation {
 
 /// The table in which the agent writes when it needs a marker transaction. The other site can apply a marker whatever
 /// its own copy of the table holds.
-enum SiteMarks {
+enum MarkerTransactionTable {
     private static let table = "mysql.wolfscale_marks"
     /// `IF NOT EXISTS` would not be logged where the table exists, and the other site may lack it.
     static let definition =

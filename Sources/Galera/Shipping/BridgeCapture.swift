@@ -14,7 +14,7 @@ import Replication
 @NodeLoop
 final class BridgeCapture: TransactionSource, SiteComponent {
     let site: GaleraSite
-    let intake: LogIntake
+    let intake: BinlogIntake
     private let batchEntriesMax: Int
     private let flushInterval: Duration
     /// The log size at which the capture pauses until the other members have caught up. (`wal.max_size_mb`)
@@ -36,7 +36,7 @@ final class BridgeCapture: TransactionSource, SiteComponent {
         flushInterval = .milliseconds(site.configuration.wal.flushIntervalMs)
         pacer = BatchPacer(delayMax: flushInterval)
         logBytesMax = UInt64(site.configuration.wal.maxSizeMB) << 20
-        intake = LogIntake(site.consensus, holdsCommits: false, batchEntriesMax: batchEntriesMax)
+        intake = BinlogIntake(site.consensus, holdsCommits: false, batchEntriesMax: batchEntriesMax)
         intake.onTransactions = { [weak self] in try self?.take($0) }
         intake.onEnd = { site.reconciler.handle(.captureLost(reason: $0)) }
     }
@@ -82,7 +82,7 @@ final class BridgeCapture: TransactionSource, SiteComponent {
             }
         }
         if let missing = site.need(after: logged).missing(whenLogsBeginAfter: seen.binlogStart) {
-            throw ControlError.wrongState("\(endpoint.name): \(missing). \(Self.missingBinlogsAdvice)")
+            throw ServerControlError.wrongState("\(endpoint.name): \(missing). \(Self.missingBinlogsAdvice)")
         }
         // Only this site's domain is shipped, so other domains are read from their current end. The log's position in
         // them may be unknown to this node, because it includes other sites' accepted orphans.
@@ -110,21 +110,21 @@ final class BridgeCapture: TransactionSource, SiteComponent {
         var members: [GaleraMember] = []
         for endpoint in site.endpoints where endpoint.isReachable && !site.isOutside(endpoint) {
             let seen = try await site.observe(endpoint, inSync: true)
-            guard seen.isReadOnly else { throw ControlError.wrongState("\(endpoint.name) takes writes again") }
+            guard seen.isReadOnly else { throw ServerControlError.wrongState("\(endpoint.name) takes writes again") }
             reached.advance(to: seen.binlogPosition.restricted(to: [domain]))
             fenced.insert(seen.nodeID)
             members += seen.members ?? []
         }
         if let member = members.first(where: { !$0.isArbitrator && !fenced.contains($0.id) }) {
-            throw ControlError.wrongState("the Galera node \(member.name) is in the cluster, and was not fenced")
+            throw ServerControlError.wrongState("the Galera node \(member.name) is in the cluster, and was not fenced")
         }
         let isDrained = try await clock.wait(upTo: deadline - clock.now, pollingEvery: .milliseconds(5)) {
             if captured.covers(reached), isSettled { return true }
-            guard isAttached else { throw ControlError.wrongState("the capture has ended") }
+            guard isAttached else { throw ServerControlError.wrongState("the capture has ended") }
             return false
         }
         if isDrained { return }
-        throw ControlError.wrongState(
+        throw ServerControlError.wrongState(
             "not all that was written is committed within 15 s: written \(reached), captured \(captured)")
     }
 

@@ -77,7 +77,7 @@ final class BridgeChannel: SiteComponent {
         }
         if !unproved.isEmpty {
             guard let reference = site.chosen else {
-                throw ControlError.wrongState("no node can report the cluster's members")
+                throw ServerControlError.wrongState("no node can report the cluster's members")
             }
             let seen = try await site.observe(reference, inSync: true)
             comparator.remember(seen)
@@ -86,7 +86,7 @@ final class BridgeChannel: SiteComponent {
             let isAllApplied = seen.position.covers(sent)
             for (endpoint, failure) in unproved {
                 if isAllApplied || (seen.members.map { site.isOutside(endpoint, $0) } ?? false) { continue }
-                throw ControlError.wrongState(
+                throw ServerControlError.wrongState(
                     "\(endpoint.name) may still have the channel, is in the cluster and cannot be queried: \(failure)")
             }
         }
@@ -97,13 +97,13 @@ final class BridgeChannel: SiteComponent {
     func start(at endpoint: SiteEndpoint) async throws {
         // The site is compared with the log again, because a node may have restarted writable and taken writes. (B4)
         guard case .contained = try await comparator.compare(endpoint, through: .zero) else {
-            throw ControlError.wrongState("the site's history has changed since it was compared with the log")
+            throw ServerControlError.wrongState("the site's history has changed since it was compared with the log")
         }
         let seen = try await site.observe(endpoint, inSync: true)
         let expected = comparator.highWaterMark
         comparator.remember(seen)
         guard seen.position.covers(expected) else {
-            throw ControlError.wrongState(
+            throw ServerControlError.wrongState(
                 "\(endpoint.name) holds \(seen.position), and the cluster has been seen at \(expected), so the channel stays off. "
                     + "If the whole cluster was restored from an older backup: `wolfscale bridge retry`")
         }
@@ -114,7 +114,7 @@ final class BridgeChannel: SiteComponent {
         }
         // A replica silently skips events with its own server_id, and still advances its position.
         if let same = writers.gtids.first(where: { $0.server == seen.serverID && $0.domain != site.ownDomain }) {
-            throw ControlError.wrongState(
+            throw ServerControlError.wrongState(
                 "\(endpoint.name) has server_id \(seen.serverID), and so has a server of the other site (\(same)). Its writes would be "
                     + "skipped here. Choose a number that the other site does not use: run SET GLOBAL server_id = … on every node "
                     + "of this site, and put it into their option files"

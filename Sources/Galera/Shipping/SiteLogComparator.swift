@@ -22,8 +22,8 @@ final class SiteLogComparator: SiteComponent {
     func compare(_ endpoint: SiteEndpoint, through lsn: LSN) async throws -> SiteComparison {
         let domain = try site.requireDomain()
         let seen = try await site.observe(endpoint, inSync: true)
-        if try await ReloadMark.isUnfinished(at: endpoint) {
-            return .needsCopy(reason: ReloadMark.unfinished)
+        if try await IncompleteReloadMarker.isUnfinished(at: endpoint) {
+            return .needsCopy(reason: IncompleteReloadMarker.unfinished)
         }
         remember(seen)
         let membership = cluster.membership
@@ -44,7 +44,7 @@ final class SiteLogComparator: SiteComponent {
             where domains.contains(gtid.domain) && !known.covers(gtid) {
                 if let at = try log.locate(gtid) {
                     if at > committed {
-                        throw ControlError.wrongState("\(gtid) is in the log, not known to be committed")
+                        throw ServerControlError.wrongState("\(gtid) is in the log, not known to be committed")
                     }
                 } else if try !log.contains(gtid), !logged.covers(gtid) {
                     orphans.insert(gtid)

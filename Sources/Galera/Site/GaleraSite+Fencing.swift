@@ -71,7 +71,7 @@ extension GaleraSite {
             try await endpoint.watchdog.enforce(expiry, tolerance: SiteLease.durationMin / 2)
             isLeased = true
         } else if lease.status != .notRequired {
-            throw ControlError.wrongState("the lease has expired")
+            throw ServerControlError.wrongState("the lease has expired")
         }
         // The site may have been fenced while the node's watchdog was being armed.
         guard policy == .open else { return }
@@ -100,7 +100,8 @@ extension GaleraSite {
 
     func requireNone(_ failures: [(endpoint: SiteEndpoint, reason: String)]) throws {
         if failures.isEmpty { return }
-        throw ControlError.wrongState(failures.map { "\($0.endpoint.name): \($0.reason)" }.joined(separator: "; "))
+        throw ServerControlError.wrongState(
+            failures.map { "\($0.endpoint.name): \($0.reason)" }.joined(separator: "; "))
     }
 
     /// Runs `body` on several nodes concurrently.

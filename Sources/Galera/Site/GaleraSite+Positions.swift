@@ -19,7 +19,7 @@ extension GaleraSite {
 
     func requireDomain() throws -> UInt32 {
         if let ownDomain { return ownDomain }
-        throw ControlError.wrongState("this member's Galera cluster is not in the membership")
+        throw ServerControlError.wrongState("this member's Galera cluster is not in the membership")
     }
 
     /// Reads a node's state. Throws unless the node is in this site's primary component.
@@ -27,7 +27,7 @@ extension GaleraSite {
         let seen = try await endpoint.observe(inSync: inSync)
         let assessment = EndpointAssessment(seen, expected: galeraIdentity)
         if assessment.verdict == .nonPrimary || assessment.verdict == .mismatched {
-            throw ControlError.wrongState("\(endpoint.name): \(assessment.reason)")
+            throw ServerControlError.wrongState("\(endpoint.name): \(assessment.reason)")
         }
         return seen
     }
@@ -50,8 +50,8 @@ extension GaleraSite {
     }
 
     /// The binary logs that a reader needs to resume after `position`.
-    func need(after position: GTIDPosition) -> BinlogNeed {
-        BinlogNeed(after: position, domains: domains.union(position.gtids.map(\.domain)))
+    func need(after position: GTIDPosition) -> BinlogRequirement {
+        BinlogRequirement(after: position, domains: domains.union(position.gtids.map(\.domain)))
     }
 
     func binlogSource(_ endpoint: SiteEndpoint, after start: GTIDPosition) -> BinlogSource.Configuration {
@@ -72,7 +72,7 @@ extension GaleraSite {
         else { return }
         let nodes = endpoints.filter { !isOutside($0) }
         if let missing = nodes.first(where: { !$0.isReachable }) {
-            throw ControlError.wrongState(
+            throw ServerControlError.wrongState(
                 "this cluster must continue its GTID sequence after transaction \(last), which needs all its nodes: start \(missing.name)"
             )
         }

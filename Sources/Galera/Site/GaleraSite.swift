@@ -18,7 +18,7 @@ protocol GaleraSiteDelegate: AnyObject {
     /// The only node that may have the bridge's replica channel.
     var channelHolder: EndpointID? { get }
     /// The transactions that the chosen node must have in its binary logs; nil if the bridge reads none.
-    var neededBinlogs: BinlogNeed? { get }
+    var neededBinlogs: BinlogRequirement? { get }
 }
 
 /// A component that works on this agent's ``GaleraSite``.
@@ -47,7 +47,9 @@ final class GaleraSite: NodeComponent {
     var expected: GaleraIdentity?
     var memory = PersistedSiteState() { didSet { if memory != oldValue { save(memory, as: Self.memoryKey) } } }
     /// The primary site's scheduled events; nil if never reported. They are stored, since this site may be promoted.
-    var events: SiteEvents? { didSet { if let events, events != oldValue { save(events, as: Self.eventsKey) } } }
+    var events: SiteEventSchedulerState? {
+        didSet { if let events, events != oldValue { save(events, as: Self.eventsKey) } }
+    }
     /// The wrong settings that the last check of the nodes found.
     private(set) var settingFindings: [Check] = []
     private lazy var settingsCheck = jobs.makeJob("checking the Galera nodes' settings")
@@ -67,7 +69,7 @@ final class GaleraSite: NodeComponent {
         for endpoint in configuration.galera.endpoints {
             add(PeerAddress(host: endpoint.host, port: endpoint.port), weight: endpoint.weight, as: .configured)
         }
-        do { events = try history.store.load(SiteEvents.self, Self.eventsKey) } catch {
+        do { events = try history.store.load(SiteEventSchedulerState.self, Self.eventsKey) } catch {
             logger.warning("cannot read which events are switched off", metadata: ["error": "\(error)"])
         }
         do { memory = try history.store.load(PersistedSiteState.self, Self.memoryKey) ?? PersistedSiteState() } catch {
@@ -80,7 +82,7 @@ final class GaleraSite: NodeComponent {
     var environment: NodeEnvironment { consensus.environment }
     var probeInterval: Duration { .milliseconds(configuration.galera.probeIntervalMs) }
     var state: BridgeState { reconciler.machine.state }
-    var policy: SitePolicy { reconciler.machine.site }
+    var policy: SiteWritePolicy { reconciler.machine.site }
     /// Whether this is the primary site, whose writes are captured.
     var isSource: Bool { state.serving == .primary || state.serving == .draining }
 
@@ -217,7 +219,7 @@ final class GaleraSite: NodeComponent {
 
     // MARK: Choosing a node
 
-    func best(for need: BinlogNeed?) -> EndpointChoice {
+    func best(for need: BinlogRequirement?) -> EndpointChoice {
         EndpointChoice.choose(endpoints.map { $0.candidate(for: need) }, current: choice.id, now: clock.now)
     }
 

@@ -61,7 +61,7 @@ final class NodeWatchdog {
         start(after: .zero) { try await $0.arm(until: expiry) }
         await renewal.waitUntilFinished()
         guard failure == nil, confirmedExpiry + tolerance >= expiry else {
-            throw ControlError.wrongState(failure ?? "the renewal was cancelled")
+            throw ServerControlError.wrongState(failure ?? "the renewal was cancelled")
         }
     }
 
@@ -91,7 +91,9 @@ final class NodeWatchdog {
         // statement that is delayed on its way does not extend the lease.
         let nodeTime = try await runner.query("SELECT UNIX_TIMESTAMP(SYSDATE(6))").scalar ?? ""
         let milliseconds = Int(newExpiry.duration(since: clock.now) / .milliseconds(1))
-        guard Double(nodeTime) != nil, milliseconds > 0 else { throw ControlError.wrongState("the lease has expired") }
+        guard Double(nodeTime) != nil, milliseconds > 0 else {
+            throw ServerControlError.wrongState("the lease has expired")
+        }
         if fences { expiry = max(expiry, newExpiry) }
         let statement = Self.statement(issuedAt: nodeTime, milliseconds: milliseconds, fences: fences)
         // The watchdog statement's result is ignored. The loop below confirms that it has started.
@@ -99,7 +101,7 @@ final class NodeWatchdog {
         let limit = clock.now + Self.deadline
         repeat {
             guard clock.now < limit else {
-                throw ControlError.wrongState("the lease statement did not start")
+                throw ServerControlError.wrongState("the lease statement did not start")
             }
             try await clock.sleep(for: Self.pollInterval)
         } while try await runner.query("SELECT 1 \(Self.running) AND \(Self.issueTime) = '\(nodeTime)'").scalar == nil

@@ -9,7 +9,7 @@ import WANLink
 
 /// One Galera node: the sessions that probe and control it, and its last known state.
 @NodeLoop
-package final class SiteEndpoint {
+final class SiteEndpoint {
     /// How the agent learned of a Galera node.
     enum DiscoveryState {
         /// The node is listed in `[[galera.endpoint]]`.
@@ -68,7 +68,7 @@ package final class SiteEndpoint {
     var isWritable: Bool { verdict.isUsable && observation?.isReadOnly == false }
 
     /// - Parameter need: The transactions that must be in the node's binary logs; nil if none are read.
-    func candidate(for need: BinlogNeed?) -> EndpointCandidate {
+    func candidate(for need: BinlogRequirement?) -> EndpointCandidate {
         EndpointCandidate(
             id: id, weight: weight, assessment: tracker.assessment, since: tracker.since,
             missing: need?.missing(whenLogsBeginAfter: observation?.binlogStart))
@@ -142,7 +142,7 @@ package final class SiteEndpoint {
 }
 
 /// A marker row that keeps every agent from replicating into a partly loaded site.
-enum ReloadMark {
+enum IncompleteReloadMarker {
     static let unfinished =
         "this site holds only a part of the other site's data. Run `wolfscale bridge reload` here if loading does not resume automatically"
 

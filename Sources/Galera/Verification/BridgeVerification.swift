@@ -15,13 +15,13 @@ import Verification
 /// The standby pauses its applier, and the primary opens a snapshot. The standby applies the log exactly through that
 /// snapshot's transaction, opens a snapshot too, and resumes. Then both snapshots are compared. (docs/decisions/0028)
 @NodeLoop
-package final class BridgeVerification: RowComparison, NodeComponent {
-    package let environment: NodeEnvironment
+final class BridgeVerification: VerificationBackend, NodeComponent {
+    let environment: NodeEnvironment
     private unowned let bridge: BridgeDriver
     /// Answers the primary site's requests while this site is a standby.
-    package let fed: StandbyVerification
-    package let verifier: Verifier
-    /// Whether this comparison has logged the DDL statement of ``SiteMarks``.
+    let standby: StandbyVerification
+    let verifier: Verifier
+    /// Whether this comparison has logged the DDL statement of ``MarkerTransactionTable``.
     private var hasSentMarksTable = false
 
     /// How long a pair of snapshots is used before it is renewed. A snapshot keeps InnoDB from purging old row versions.
@@ -33,26 +33,26 @@ package final class BridgeVerification: RowComparison, NodeComponent {
     private static let captureMax = Duration.seconds(5)
     private static let capturePoll = Duration.milliseconds(5)
 
-    package init(_ environment: NodeEnvironment, _ bridge: BridgeDriver) {
+    init(_ environment: NodeEnvironment, _ bridge: BridgeDriver) {
         self.environment = environment
         self.bridge = bridge
-        fed = StandbyVerification(bridge, clock: environment.clock)
+        standby = StandbyVerification(bridge, clock: environment.clock)
         verifier = Verifier(jobs: environment.jobs, clock: environment.clock)
     }
 
-    package func stop() {
+    func stop() {
         verifier.job.cancel()
-        fed.close()
+        standby.close()
     }
 
-    package func begin(_ request: VerificationRequest) throws(AdministrationError) -> VerificationStatus {
+    func begin(_ request: VerificationRequest) throws(AdministrationError) -> VerificationStatus {
         guard request.repair != true else {
             throw .refused(
                 reason:
                     "a bridge repairs no rows automatically; see /usr/share/doc/wolfscale/docs/verify.md"
             )
         }
-        guard case .sourcing(.running, _) = bridge.bridge.state, !cluster.otherSites.isEmpty else {
+        guard case .sourcing(.running, _) = bridge.site.state, !cluster.otherSites.isEmpty else {
             throw .unavailable(reason: "the bridge does not run; see `wolfscale status`", retryAfterSeconds: 5)
         }
         verifier.start { [self] in
@@ -93,8 +93,9 @@ package final class BridgeVerification: RowComparison, NodeComponent {
     }
 
     private func openSnapshots(_ other: Member) async throws -> RowSnapshot {
-        guard case .sourcing(.running(let id), _) = bridge.bridge.state, let domain = bridge.identity?.domain else {
-            throw AgentError("this site does not send its transactions now (it is \(bridge.bridge.state.name))")
+        guard case .sourcing(.running(let id), _) = bridge.site.state, let domain = bridge.site.galeraIdentity?.domain
+        else {
+            throw AgentError("this site does not send its transactions now (it is \(bridge.site.state.name))")
         }
         let endpoint = bridge.site[id]
         _ = try await ask(.hold, other)
@@ -102,7 +103,7 @@ package final class BridgeVerification: RowComparison, NodeComponent {
         defer { bridge.capture.separatesTransactions = false }
         // The marker ensures that the log has a transaction after the point at which the standby has paused.
         try await mark(endpoint)
-        let snapshot = try await RowSnapshot(bridge.login(to: endpoint))
+        let snapshot = try await RowSnapshot(endpoint.login)
         do {
             guard let last = snapshot.position[domain] else {
                 throw AgentError("\(endpoint.name) does not report its binlog position")
@@ -126,16 +127,17 @@ package final class BridgeVerification: RowComparison, NodeComponent {
     /// Writes a transaction that every site can apply. `bridge prepare` creates and fills the table at each site separately, so
     /// another site may lack it or hold other rows.
     private func mark(_ endpoint: SiteEndpoint) async throws(SQLError) {
-        if !hasSentMarksTable { try await endpoint.control.query(SiteMarks.definition) }
+        if !hasSentMarksTable { try await endpoint.control.query(MarkerTransactionTable.definition) }
         hasSentMarksTable = true
-        try await endpoint.control.run { session throws(SQLError) in try SiteMarks.write(session) }
+        try await endpoint.control.run { session throws(SQLError) in try MarkerTransactionTable.write(session) }
     }
 
     /// The other site will not answer this request, for example because it runs an earlier release.
     private struct RequestRefused: Error, CustomStringConvertible { var description: String }
 
-    private func ask(_ request: SiteRequest, _ other: Member, within limit: Duration = .seconds(15)) async throws
-        -> [TableCheck]
+    private func ask(_ request: SiteComparisonRequest, _ other: Member, within limit: Duration = .seconds(15))
+        async throws
+        -> [ChecksumResult]
     {
         let message = PeerRequest.site(id: identity.nodeID, request)
         switch try await peers.client.ask(message, other.address, within: limit).get() {
@@ -222,7 +224,7 @@ package final class BridgeVerification: RowComparison, NodeComponent {
 private struct SnapshotRangeComparison: RangeComparison {
     let table: ComparedTable
     let snapshot: RowSnapshot
-    let askStandby: @NodeLoop (SiteRequest) async throws -> [TableCheck]
+    let askStandby: @NodeLoop (SiteComparisonRequest) async throws -> [ChecksumResult]
     /// A request to the standby site holds one range.
     let partsPerRound = 1
 
@@ -247,7 +249,7 @@ private struct SnapshotRangeComparison: RangeComparison {
     func differingRows(in parts: [ComparedTable.Range]) async throws -> [String]? {
         let limit = StandbyVerification.rowsListedMax
         let mine = try await snapshot.checksums(table.sums(of: parts[0], rowsMax: limit))
-        return TableCheck.differing(mine, try await askStandby(.rows(table, parts[0])), max: limit)
+        return ChecksumResult.differing(mine, try await askStandby(.rows(table, parts[0])), max: limit)
     }
 }
 
@@ -258,7 +260,7 @@ extension BridgeVerification {
 
     /// Compares the definitions and records the differences. Returns the tables whose rows cannot be compared.
     private func compareDefinitions(only: String?, with other: Member) async throws -> DifferingTables {
-        let name = only.flatMap { TableRange.Name($0) }
+        let name = only.flatMap { TableNameRange.Name($0) }
         if let only, name == nil { throw Verifier.noTable(only) }
         verifier.status.table = "definitions"
         let findings: SiteDefinitionComparison.Findings
@@ -281,7 +283,7 @@ extension BridgeVerification {
     /// Definitions are not part of a snapshot, and a DDL statement may be in flight. So the standby site catches up before each
     /// pass, and only differences that every pass finds count.
     private func persistentFindings(
-        only: TableRange.Name?, with other: Member
+        only: TableNameRange.Name?, with other: Member
     ) async throws -> SiteDefinitionComparison.Findings {
         var lasting = SiteDefinitionComparison.Findings()
         var (passes, failures) = (0, 0)
@@ -302,11 +304,12 @@ extension BridgeVerification {
         return lasting
     }
 
-    private func pass(only: TableRange.Name?, with other: Member) async throws -> SiteDefinitionComparison.Findings {
-        guard case .sourcing(.running(let id), _) = bridge.bridge.state else {
-            throw AgentError("this site does not send its transactions now (it is \(bridge.bridge.state.name))")
+    private func pass(only: TableNameRange.Name?, with other: Member) async throws -> SiteDefinitionComparison.Findings
+    {
+        guard case .sourcing(.running(let id), _) = bridge.site.state else {
+            throw AgentError("this site does not send its transactions now (it is \(bridge.site.state.name))")
         }
-        let primary = SiteDefinitionReader(bridge.login(to: bridge.site[id]))
+        let primary = SiteDefinitionReader(bridge.site[id].login)
         defer { primary.close() }
         let comparison = SiteDefinitionComparison(primary: primary) { [self] request in
             try await ask(request, other, within: Self.definitionsTimeout)

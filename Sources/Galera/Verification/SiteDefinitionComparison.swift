@@ -8,7 +8,7 @@ import Verification
 struct SiteDefinitionComparison: Sendable {
     let primary: SiteDefinitionReader
     /// Sends a request to the standby site.
-    let askStandby: @Sendable (SiteRequest) async throws -> [TableCheck]
+    let askStandby: @Sendable (SiteComparisonRequest) async throws -> [ChecksumResult]
 
     struct Findings: Sendable {
         var differences: [ServerDefinitions.Difference] = []
@@ -21,11 +21,11 @@ struct SiteDefinitionComparison: Sendable {
     private static let definitionsPerAnswer = 700
 
     /// - Parameter only: The one table to compare; nil for all definitions.
-    func run(only: TableRange.Name?) async throws -> Findings {
+    func run(only: TableNameRange.Name?) async throws -> Findings {
         // Ask for the agents' users even for one table, so that an earlier release refuses at the first request.
         let agents = try await both(.agentUser)
         var scopes: [DefinitionScope] = []
-        var ranges = [TableRange(only: only)]
+        var ranges = [TableNameRange(only: only)]
         if only == nil {
             scopes = [.accounts(except: (agents.primary + agents.standby).map(\.item)), .routines, .databases]
             ranges = try await primary.tableRanges(size: Self.tablesPerRange)
@@ -71,8 +71,8 @@ struct SiteDefinitionComparison: Sendable {
 
     /// The definitions of all buckets that differ.
     private struct FetchedDefinitions {
-        var primary: [TableCheck] = []
-        var standby: [TableCheck] = []
+        var primary: [ChecksumResult] = []
+        var standby: [ChecksumResult] = []
 
         var differences: [ServerDefinitions.Difference] {
             ServerDefinitions(primary).differences(at: ServerDefinitions(standby))
@@ -90,7 +90,9 @@ struct SiteDefinitionComparison: Sendable {
         }
     }
 
-    private func both(_ request: SiteRequest) async throws -> (primary: [TableCheck], standby: [TableCheck]) {
+    private func both(_ request: SiteComparisonRequest) async throws -> (
+        primary: [ChecksumResult], standby: [ChecksumResult]
+    ) {
         async let standby = askStandby(request)
         return (try await primary.answer(request), try await standby)
     }
@@ -110,29 +112,29 @@ struct SiteDefinitionReader: Sendable {
 
     func close() { runner.close() }
 
-    func answer(_ request: SiteRequest) async throws -> [TableCheck] {
+    func answer(_ request: SiteComparisonRequest) async throws -> [ChecksumResult] {
         switch request {
         case .definitionSums(let scope): return try await checks(scope.bucketChecksums)
         case .definitions(let scope, let buckets): return try await checks(scope.list(buckets))
-        case .agentUser: return [TableCheck(name: agentUser)]
+        case .agentUser: return [ChecksumResult(name: agentUser)]
         case .keptAccounts:
             let names = try await runner.run { session throws(SQLError) in try PreservedAccounts.read(session) }
-            return names.map { TableCheck(name: $0) }
+            return names.map { ChecksumResult(name: $0) }
         case .hold, .look, .sum, .rows, .close: throw AgentError("this request does not concern definitions")
         }
     }
 
     /// Ranges that together cover all table names, including those that only the other site has.
-    func tableRanges(size: Int) async throws(SQLError) -> [TableRange] {
-        let names = try await runner.run { session throws(SQLError) in try TableRange.names(session) }
-        return TableRange.parts(of: names, size: size)
+    func tableRanges(size: Int) async throws(SQLError) -> [TableNameRange] {
+        let names = try await runner.run { session throws(SQLError) in try TableNameRange.names(session) }
+        return TableNameRange.parts(of: names, size: size)
     }
 
-    func sequences(in range: TableRange) async throws(SQLError) -> [TableRange.Name] {
+    func sequences(in range: TableNameRange) async throws(SQLError) -> [TableNameRange.Name] {
         try await runner.run { session throws(SQLError) in try range.sequences(session) }
     }
 
-    private func checks(_ query: String) async throws(SQLError) -> [TableCheck] {
-        try await runner.query(query).rows.map { TableCheck($0) }
+    private func checks(_ query: String) async throws(SQLError) -> [ChecksumResult] {
+        try await runner.query(query).rows.map { ChecksumResult($0) }
     }
 }

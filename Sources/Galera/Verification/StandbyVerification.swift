@@ -6,7 +6,7 @@ import Replication
 
 /// The standby site's side of a verification: answers with checksums of its snapshot and of its definitions.
 @NodeLoop
-package final class StandbyVerification {
+final class StandbyVerification {
     private unowned let bridge: BridgeDriver
     private let clock: any NodeClock
     private var snapshot: RowSnapshot?
@@ -27,7 +27,7 @@ package final class StandbyVerification {
         self.clock = clock
     }
 
-    package func answer(_ request: SiteRequest) async -> PeerAnswer {
+    func answer(_ request: SiteComparisonRequest) async -> PeerAnswer {
         do {
             switch request {
             case .hold: try pauseApplier()
@@ -53,30 +53,30 @@ package final class StandbyVerification {
 
     private func pauseApplier() throws {
         close()
-        guard case .following(.running) = bridge.bridge.state else {
-            throw ControlError.wrongState("the site is \(bridge.bridge.state.name)")
+        guard case .following(.running) = bridge.site.state else {
+            throw ServerControlError.wrongState("the site is \(bridge.site.state.name)")
         }
-        bridge.relay.limit = bridge.relay.committed
+        bridge.consensus.relay.limit = bridge.consensus.relay.committed
         release = clock.schedule(at: clock.now + Self.holdMax) { [weak self] in self?.resumeApplier() }
     }
 
     private func resumeApplier() {
         release.take()?.cancel()
-        bridge.relay.limit = nil
+        bridge.consensus.relay.limit = nil
     }
 
     private func openSnapshot(through lsn: LSN, _ gtid: GTID) async throws {
-        guard let held = bridge.relay.limit, let holder = bridge.holder else {
-            throw ControlError.wrongState("the site's applier is not paused")
+        guard let held = bridge.consensus.relay.limit, let holder = bridge.channel.holder else {
+            throw ServerControlError.wrongState("the site's applier is not paused")
         }
         defer { resumeApplier() }
-        bridge.relay.limit = max(held, lsn)
+        bridge.consensus.relay.limit = max(held, lsn)
         let endpoint = bridge.site[holder]
         var applied = ""
-        while bridge.relay.limit != nil {
+        while bridge.consensus.relay.limit != nil {
             applied = try await endpoint.control.query("SELECT @@global.gtid_binlog_pos").scalar ?? ""
             if GTIDPosition(applied)?.covers(gtid) == true {
-                let opened = try await RowSnapshot(bridge.login(to: endpoint))
+                let opened = try await RowSnapshot(endpoint.login)
                 let seen = opened.position[gtid.domain]
                 if seen == gtid {
                     snapshot = opened
@@ -86,27 +86,27 @@ package final class StandbyVerification {
                 opened.close()
                 // The last transaction is visible a moment after it is in the binary log.
                 if let seen, seen.sequence > gtid.sequence {
-                    throw ControlError.wrongState("\(endpoint.name) is past \(gtid), at \(seen)")
+                    throw ServerControlError.wrongState("\(endpoint.name) is past \(gtid), at \(seen)")
                 }
             }
             try await clock.sleep(for: Self.pollInterval)
         }
-        throw ControlError.wrongState(
+        throw ServerControlError.wrongState(
             "\(endpoint.name) is too far behind: it is at \(applied), and needs \(gtid). It must be less than \(Self.holdMax.components.seconds) seconds behind; `wolfscale status` shows the lag"
         )
     }
 
-    private func readDefinitions(_ request: SiteRequest) async throws -> [TableCheck] {
-        guard let holder = bridge.holder else {
-            throw ControlError.wrongState("the site is \(bridge.bridge.state.name)")
+    private func readDefinitions(_ request: SiteComparisonRequest) async throws -> [ChecksumResult] {
+        guard let holder = bridge.channel.holder else {
+            throw ServerControlError.wrongState("the site is \(bridge.site.state.name)")
         }
-        let definitions = SiteDefinitionReader(bridge.login(to: bridge.site[holder]))
+        let definitions = SiteDefinitionReader(bridge.site[holder].login)
         defer { definitions.close() }
         return try await definitions.answer(request)
     }
 
-    private func read(_ statement: String) async throws -> [TableCheck] {
-        guard let snapshot else { throw ControlError.wrongState("the site's snapshot is closed") }
+    private func read(_ statement: String) async throws -> [ChecksumResult] {
+        guard let snapshot else { throw ServerControlError.wrongState("the site's snapshot is closed") }
         return try await snapshot.checksums(statement)
     }
 }

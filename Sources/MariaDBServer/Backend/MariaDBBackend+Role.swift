@@ -52,7 +52,7 @@ extension MariaDBBackend: RoleExecutor {
         case .releaseCommits: try await transitions.releaseCommits()
         case .rebuild:
             driver.inspector.comparedThrough = nil
-            try await rebuild.replaceDatabase(server, stop: driver.shutDown)
+            try await rebuild.replaceDatabase(stop: driver.shutDown)
             // Clear the replica checkpoint only after the rebuild. Until then it is the only evidence of skipped
             // transactions.
             driver.inspector.skips.replicaCheckpoint = nil
@@ -86,7 +86,7 @@ extension MariaDBBackend: RoleExecutor {
         case .drainFailed: leadership.transferEnded(.notDrained(reason: note.reason))
         case .rebuilt: rebuild.succeeded()
         case .rebuildFailed: rebuild.failed()
-        case .following: rebuild.ineffectiveCopies.follows()
+        case .following: rebuild.circuitBreaker.follows()
         case .guaranteeBroken: guaranteeBroken = note.reason
         case .started, .adopted, .lost, .fenced, .promotionFailed, .drained, .diverged, .needsProvision, .repairing,
             .rebuilding, .restarting:

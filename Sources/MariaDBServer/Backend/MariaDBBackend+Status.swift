@@ -30,7 +30,7 @@ extension MariaDBBackend {
     }
 
     package var orphans: OrphanExport? { driver.exporter.latest }
-    package var comparison: (any RowComparison)? { verification }
+    package var comparison: (any VerificationBackend)? { verification }
 
     package var status: NodeStatus.Database {
         .init(

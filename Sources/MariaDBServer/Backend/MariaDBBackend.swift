@@ -10,10 +10,10 @@ import NIOCore
 import Orphans
 import Platform
 import Probes
-import Proxy
 import Reconciler
 import ReplicatedLog
 import Replication
+import Verification
 import WANLink
 
 /// The backend of a member with one MariaDB server: connects its role changes, health checks, rebuilds and
@@ -33,7 +33,7 @@ package final class MariaDBBackend: DatabaseBackend, DatabaseComponent {
     let story: ClusterEventRecorder
     let flow: FlowControl
     /// Detects stalls of the data directory's disk; nil for an attached server.
-    let disk: DiskWatch?
+    let disk: DiskStallMonitor?
 
     /// The reason for the alarm, once a commit has completed without its quorum.
     var guaranteeBroken: String?
@@ -54,7 +54,8 @@ package final class MariaDBBackend: DatabaseBackend, DatabaseComponent {
         self.flow = flow
         self.story = story
         disk = database.server.binlog.map { [environment] in
-            DiskWatch(directory: $0.directory, limit: environment.configuration.stallLimit, logger: environment.logger)
+            DiskStallMonitor(
+                directory: $0.directory, limit: environment.configuration.stallLimit, logger: environment.logger)
         }
         housekeeping = ServerHousekeeping(database)
         earlyStart = EarlyReplicaStart(driver)
@@ -63,7 +64,7 @@ package final class MariaDBBackend: DatabaseBackend, DatabaseComponent {
         verification = ReplicaVerification(environment, driver, permits)
 
         database.reconciler.executor = self
-        capture.onDefinition = { [verification] in verification.defined($0) }
+        capture.onDefinition = { [verification] in verification.noteDDL($0) }
         cluster.subscribe { [weak self] event in
             if case .report(let peer) = event { self?.receivedReport(from: peer) }
         }
@@ -84,7 +85,7 @@ package final class MariaDBBackend: DatabaseBackend, DatabaseComponent {
         saveProgress()
         driver.health.assessDamage()
         checkLeadership()
-        story.lookAtMembers()
+        story.checkMembers()
         if let lsn = cluster.divergedAt {
             handle(.logDiverged(reason: "the cluster went on without this node, from entry \(lsn) on"))
         }
@@ -98,7 +99,6 @@ package final class MariaDBBackend: DatabaseBackend, DatabaseComponent {
 
     package func stop() async throws {
         defer {
-            rebuild.asking?.cancel()
             disk?.stop()
             copies.cancel("the donor is stopping")
             verification.stop()
@@ -145,7 +145,7 @@ package final class MariaDBBackend: DatabaseBackend, DatabaseComponent {
 
     // MARK: Other members
 
-    package var resultSettings: ResultSettings? { driver.monitor?.resultSettings }
+    package var resultSettings: QueryResultSettings? { driver.monitor?.resultSettings }
 
     package func fill(_ report: inout PeerReport) {
         report.sql = configuration.advertisedSQL
@@ -168,7 +168,7 @@ package final class MariaDBBackend: DatabaseBackend, DatabaseComponent {
     private func receivedReport(from peer: NodeNumber) {
         guard peer == cluster.leader, let report = cluster.reports[peer]?.content else { return }
         driver.monitor?.upkeep.leadersPlugins = report.plugins ?? []
-        verification.heard(report.verification)
+        verification.adopt(report.verification)
         if let lsn = report.trustedAt, configuration.database.managed { records.learn(trustedAt: lsn) }
         if let disabled = report.disabledEvents { records.remember(disabledEvents: disabled) }
     }

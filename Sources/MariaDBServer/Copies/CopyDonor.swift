@@ -79,7 +79,7 @@ package final class CopyDonor: Sendable {
         defer { socket.close() }
         do {
             let size = DirectorySize.bytes(of: source.dataDirectory)
-            try write(.begin(CopyBeginning(dataBytes: size, version: source.version)))
+            try write(.begin(CopyHeader(dataBytes: size, version: source.version)))
             let log = source.workDirectory + "/copy.log"
             unlink(log)
             let before = TableFiles(in: source.dataDirectory)
@@ -92,10 +92,10 @@ package final class CopyDonor: Sendable {
             let withoutData = before.withoutData.union(after.withoutData).sorted()
             let isShort = withoutData.reduce(0) { $0 + $1.utf8.count } < Self.listBytesMax
             let position = try source.binlog?.position(reportedIn: log)
-            let tables = UpgradeMark.read(in: source.dataDirectory)
+            let tables = UpgradeInfoFile.read(in: source.dataDirectory)
             try write(
                 .end(
-                    CopyEnd(
+                    CopyTrailer(
                         wasPrimary: source.isPrimary, withoutData: isShort ? withoutData : nil,
                         tables: tables?.description, binlogPosition: position?.description)))
         } catch {
@@ -177,8 +177,6 @@ package final class CopyDonor: Sendable {
         try socket.write(bytes)
         return bytes.count
     }
-
-    package static func lastError(_ log: String) -> String { ChildProcess.lastError(in: log) }
 }
 
 /// Sleeps as needed to keep the average transfer rate under a limit.

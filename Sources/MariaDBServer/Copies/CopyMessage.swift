@@ -8,10 +8,10 @@ import Foundation
 /// the connection ends earlier, the copy has failed. Each message is one frame of a ``FrameFormat``.
 package enum CopyMessage: Equatable, Sendable {
     case request(CopyRequest)
-    case begin(CopyBeginning)
+    case begin(CopyHeader)
     /// A piece of the stream that `mbstream` reads.
     case data([UInt8])
-    case end(CopyEnd)
+    case end(CopyTrailer)
     case failed(reason: String)
 }
 
@@ -30,14 +30,14 @@ package struct CopyRequest: Codable, Equatable, Sendable {
     package func message() throws -> [UInt8] { try CopyCodec.encode(.request(self)) }
 }
 
-package struct CopyBeginning: Codable, Equatable, Sendable {
+package struct CopyHeader: Codable, Equatable, Sendable {
     /// How large the donor's data directory is.
     package var dataBytes: UInt64
     /// The `@@version` of the donor's server.
     package var version: String
 }
 
-package struct CopyEnd: Codable, Equatable, Sendable {
+package struct CopyTrailer: Codable, Equatable, Sendable {
     /// Whether the donor was the primary. The copy's position is then in its binlog info file, otherwise in
     /// `gtid_slave_pos`.
     var wasPrimary: Bool

@@ -30,7 +30,7 @@ package struct CopyReceiver: Sendable {
     }
 
     /// Waits for the donor's first message, with its size and version. Changes nothing on disk.
-    package func begin(from source: any ByteSource) throws -> CopyBeginning {
+    package func begin(from source: any ByteSource) throws -> CopyHeader {
         switch try CopyCodec.read(from: source) {
         case .begin(let beginning)?: return beginning
         case .failed(let reason)?: throw CopyError("the donor cannot give a copy: \(reason)")
@@ -57,18 +57,18 @@ package struct CopyReceiver: Sendable {
         {
             throw CopyError("the copy lacks the data of the table \(table); it is made again")
         }
-        if let tables = end.tables.flatMap({ ServerVersion($0) }) { try UpgradeMark.write(tables, in: directory) }
+        if let tables = end.tables.flatMap({ ServerVersion($0) }) { try UpgradeInfoFile.write(tables, in: directory) }
         let logged = end.binlogPosition.flatMap { GTIDPosition($0) } ?? GTIDPosition()
         try Self.mark(directory, as: end.wasPrimary ? .position(try recordedPosition()) : .inTable(atLeast: logged))
     }
 
-    private func unpack(_ source: any ByteSource, _ progress: (UInt64) -> Void) throws -> CopyEnd {
+    private func unpack(_ source: any ByteSource, _ progress: (UInt64) -> Void) throws -> CopyTrailer {
         let (output, input) = try Descriptor.pipe()
         let started = Result {
             try ChildProcess.spawn([unpackProgram, "-x", "-C", directory], log: log, input: output)
         }
         output.close()
-        let end: CopyEnd
+        let end: CopyTrailer
         let child: pid_t
         do {
             defer { input.close() }
@@ -84,7 +84,9 @@ package struct CopyReceiver: Sendable {
         return end
     }
 
-    private func pass(_ source: any ByteSource, to input: Descriptor, _ progress: (UInt64) -> Void) throws -> CopyEnd {
+    private func pass(_ source: any ByteSource, to input: Descriptor, _ progress: (UInt64) -> Void) throws
+        -> CopyTrailer
+    {
         // One sync runs in the background while more data arrives, which bounds the amount of unsynced data.
         var sync: WorkerThread<Void>?
         var bytes: UInt64 = 0

@@ -60,7 +60,7 @@ struct TableFiles {
 }
 
 /// The file in a data directory that records the release whose `mariadb-upgrade` ran last.
-package enum UpgradeMark {
+package enum UpgradeInfoFile {
     /// MariaDB 11 renamed the upgrade info file, and still reads the old name.
     private static let names = ["mysql_upgrade_info", "mariadb_upgrade_info"]
 

@@ -40,7 +40,7 @@ package final class DatabaseDriver: DatabaseComponent, LogApplier {
 
     // MARK: Starting and stopping
 
-    func start() async throws -> StartOutcome {
+    func start() async throws -> ServerStartOutcome {
         isStarting = true
         defer { isStarting = false }
         try await health.readErrorLog()
@@ -48,12 +48,12 @@ package final class DatabaseDriver: DatabaseComponent, LogApplier {
         let started: StartedServer
         do {
             started = try await server.start()
-        } catch ControlError.refusesReplicaRole(let reason) {
+        } catch ServerControlError.refusesReplicaRole(let reason) {
             (exporter.found, exporter.failures, inspector.inspectedDoubt) = ([], nil, .unusable)
             return .refused(reason: reason)
-        } catch ControlError.damaged(let reason) {
+        } catch ServerControlError.damaged(let reason) {
             health.startFailure = reason
-            throw ControlError.damaged(reason)
+            throw ServerControlError.damaged(reason)
         }
         health.startFailure = nil
         running = started.process
@@ -162,7 +162,7 @@ package final class DatabaseDriver: DatabaseComponent, LogApplier {
     func exportOrphans() async throws { try await exporter.export() }
 
     /// Why the database's content cannot be relied on; nil while it works, or may still pass its inspection.
-    var doubt: Doubt? {
+    var doubt: IntegrityDoubt? {
         switch role.state {
         case .needsProvision: inspector.inspectedDoubt
         case .diverged: !hasExported ? nil : cluster.divergedAt == nil ? inspector.inspectedDoubt : .unusable

@@ -41,7 +41,7 @@ final class RoleTransitions: DatabaseComponent {
             let wait = try await control.runner.query("SELECT MASTER_GTID_WAIT('\(target)', 1)", deadline: .seconds(10))
             if wait.scalar == "0" { return }
             if let error = try await control.channelError() {
-                throw ControlError.wrongState("the replica channel: \(error)")
+                throw ServerControlError.wrongState("the replica channel: \(error)")
             }
             let now = try await control.observe().slavePosition
             // A client's open transaction or lock can hold up the replica channel, and with it all writes of the
@@ -59,7 +59,7 @@ final class RoleTransitions: DatabaseComponent {
         let control = try requireControl()
         let target = try await cluster.position(through: max(lsn, cluster.last))
         if let skipped = try await inspector.skips.skippedTransaction() {
-            throw ControlError.wrongState(
+            throw ServerControlError.wrongState(
                 "the database lacks \(skipped): somebody made its replica channel skip transactions")
         }
         try await control.unfollow()
@@ -73,7 +73,7 @@ final class RoleTransitions: DatabaseComponent {
         // The binlog must end exactly at the log's position. Anything else would be a local write in place of a logged
         // one.
         guard held.slavePosition.covers(target), held.binlogPosition == target else {
-            throw ControlError.wrongState(
+            throw ServerControlError.wrongState(
                 "the database's position differs from the log's: log \(target), applied \(held.slavePosition), binlog \(held.binlogPosition)"
             )
         }
@@ -128,7 +128,9 @@ final class RoleTransitions: DatabaseComponent {
             isAwaited = try await control.observe().semiSync.clients >= 1
             return isAwaited || !capture.isAttached
         }
-        if !isAwaited { throw ControlError.wrongState("the server does not wait for the capture's acknowledgements") }
+        if !isAwaited {
+            throw ServerControlError.wrongState("the server does not wait for the capture's acknowledgements")
+        }
     }
 
     /// The binlog coordinates of the last committed transaction that this server wrote, if its binlog still has it
@@ -178,7 +180,7 @@ final class RoleTransitions: DatabaseComponent {
 
     /// Blocks the writes that `read_only` allows, and waits until every transaction in the binlog is committed.
     func settle() async throws {
-        do { driver.barrier = try await WriteBarrier(server.administration) } catch is ControlError {
+        do { driver.barrier = try await WriteBarrier(server.administration) } catch is ServerControlError {
             // A client's statement blocks the global read lock.
             try await requireControl().disconnectClients()
             driver.barrier = try await WriteBarrier(server.administration)
@@ -197,7 +199,8 @@ final class RoleTransitions: DatabaseComponent {
                 && capture.capturedPosition.covers(seen.binlogPosition)
         }
         if isDrained { return }
-        throw ControlError.wrongState("waiting commits got no majority within \(timeouts.drain.components.seconds) s")
+        throw ServerControlError.wrongState(
+            "waiting commits got no majority within \(timeouts.drain.components.seconds) s")
     }
 
     func releaseCommits() async throws {
@@ -227,7 +230,7 @@ final class RoleTransitions: DatabaseComponent {
         // A local write since the inspection has the sequence number of the leader's next transaction. Starting the
         // channel after it would skip that transaction.
         let local = try await readLog { log in try before.binlogState.gtids.first { try !log.contains($0) } }
-        if let local { throw ControlError.wrongState("somebody wrote to it directly (transaction \(local))") }
+        if let local { throw ServerControlError.wrongState("somebody wrote to it directly (transaction \(local))") }
         database.relay.skipped.remote = RemoteTables(try await control.remoteTables())
         let starts = try await control.follow(
             from: before, serverID: serverID, relayPort: relayPort,

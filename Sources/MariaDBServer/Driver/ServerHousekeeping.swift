@@ -33,7 +33,7 @@ final class ServerHousekeeping: DatabaseComponent {
                 let path = ServerProgram.find("mariadbd")
                 let found = path.flatMap { FileStatus($0) }
                 let installed = found == known ? version : path.flatMap { ServerProgram.version(of: $0) }
-                return (found, (installed, UpgradeMark.read(in: data)))
+                return (found, (installed, UpgradeInfoFile.read(in: data)))
             }
             versionJob.postpone(by: Self.versionInterval)
         }

@@ -106,7 +106,7 @@ package struct BinlogDirectory: Sendable {
     /// Saves the transactions after `position` in `destination`, as binlog files and as SQL. Needs no running server.
     func exportOrphans(after position: String, to destination: String) async throws {
         let files = try files()
-        guard !files.isEmpty else { throw ControlError.commandFailed("there is no binlog in \(directory)") }
+        guard !files.isEmpty else { throw ServerControlError.commandFailed("there is no binlog in \(directory)") }
         try DurableFile.makeDirectory(destination)
         let binlogs = files.map(path)
         try await threads.runIfActive {
@@ -167,7 +167,7 @@ private struct BinlogReader {
 
     init(_ path: String, from offset: UInt64) throws {
         guard let file = FileHandle(forReadingAtPath: path) else {
-            throw ControlError.commandFailed("cannot read \(path)")
+            throw ServerControlError.commandFailed("cannot read \(path)")
         }
         (self.file, self.path) = (file, path)
         try file.seek(toOffset: offset)
@@ -180,7 +180,7 @@ private struct BinlogReader {
         }
         let length = Int(header.length)
         guard length >= BinlogEventHeader.bytes else {
-            throw ControlError.commandFailed("\(path) has no event where one should begin")
+            throw ServerControlError.commandFailed("\(path) has no event where one should begin")
         }
         if length <= Self.pieceBytes {
             guard try fill(length), let event = buffer.readSlice(length: length) else { return nil }

@@ -61,7 +61,7 @@ package struct DataDirectoryInstaller {
         text += try String(contentsOfFile: statements, encoding: .utf8)
         try DurableFile.write(text, to: statements)
         let input = open(statements, O_RDONLY | O_CLOEXEC)
-        guard input >= 0 else { throw ControlError.cannotStart("cannot read \(statements)") }
+        guard input >= 0 else { throw ServerControlError.cannotStart("cannot read \(statements)") }
         defer { close(input) }
         var arguments = [
             try ServerProgram.require("mariadbd"), "--no-defaults", "--bootstrap", "--datadir=\(directory)",
@@ -71,14 +71,14 @@ package struct DataDirectoryInstaller {
         let child = try ChildProcess.spawn(
             arguments + Self.fileFormatOptions(options.extra), log: log, input: Descriptor(input))
         guard ChildProcess.wait(for: child) == 0 else {
-            throw ControlError.cannotStart("the time zones could not be loaded; see \(log)")
+            throw ServerControlError.cannotStart("the time zones could not be loaded; see \(log)")
         }
     }
 }
 
 /// Moves the files of an adopted server that stay on their own disk into a subdirectory. A rebuild creates its copy
 /// beside the data directory, which is impossible beside a mount point or in a directory owned by root.
-package enum OwnDisk {
+package enum NestedDataDirectory {
     // The hyphen avoids a clash with a schema, whose directory names never contain one.
     private static let name = "wolfscale-data"
 

@@ -35,7 +35,7 @@ final class ApplierMonitor: DatabaseComponent {
 
     /// Detects a transaction written directly to the replica, which `read_only` allows an administrator to do.
     func findLocalWrite(
-        _ seen: DatabaseObservation, _ role: DatabaseRules.ServerRole?
+        _ seen: DatabaseObservation, _ role: ServerRoleRequirements.ServerRole?
     ) async throws {
         guard role == .replica else { return (ownTransactions, localWrite) = ([], nil) }
         let transactions = seen.binlogState.gtids.filter { $0.server == seen.serverID }

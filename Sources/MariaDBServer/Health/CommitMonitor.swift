@@ -46,12 +46,13 @@ final class CommitMonitor: DatabaseComponent {
     init(_ database: LocalDatabase) { self.database = database }
 
     var isStalled: Bool {
-        let checksMax = Int(configuration.stallLimit / DiskWatch.interval)
+        let checksMax = Int(configuration.stallLimit / DiskStallMonitor.interval)
         return database.serverRole == .primary
             && detector.idleChecks >= checksMax * (last.sample?.deviceBytes == nil ? Self.unknownDeviceFactor : 1)
     }
 
-    func checkProgress(_ seen: DatabaseObservation, _ role: DatabaseRules.ServerRole?, _ runner: SQLRunner) async throws
+    func checkProgress(_ seen: DatabaseObservation, _ role: ServerRoleRequirements.ServerRole?, _ runner: SQLRunner)
+        async throws
     {
         // While one commit waits for its quorum, later commits queue behind it. That is no stall.
         let mayStall = role == .primary && seen.semiSync.waitingSessions == 0 && capture.arrivals == last.arrivals

@@ -19,7 +19,7 @@ final class DatabaseHealth: DatabaseComponent {
     private(set) var damages: DamageList
     /// Damage that a rebuild would repair, because another member has the object intact.
     private(set) var repairableDamage: Damage?
-    private var channelFailures = ChannelFailures()
+    private var channelFailures = ReplicaChannelFailures()
     /// The damage that kept the server from starting at the last attempt.
     var startFailure: String?
     /// Why the database could not follow the log when that was last tried.
@@ -46,20 +46,20 @@ final class DatabaseHealth: DatabaseComponent {
     var stoppedAt: String? { channelFailures.isLasting ? channelFailures.position.description : nil }
 
     /// The position at which the applier has stopped permanently, if the cause is rows that differ from the leader's.
-    var differsAt: String? { channelFailures.isAboutRows ? stoppedAt : nil }
+    var differsAt: String? { channelFailures.isRowConflict ? stoppedAt : nil }
 
     /// Whether a running replica has a fault that only a copy repairs.
     var isBroken: Bool { channelFailures.isLasting || mixedHistory != nil || repairableDamage != nil }
 
     /// Forgets the faults of a server that was shut down for a restart or a rebuild.
     func serverShutDown() {
-        (channelFailures, startFailure, mixedHistory, deviation) = (ChannelFailures(), nil, nil, nil)
+        (channelFailures, startFailure, mixedHistory, deviation) = (ReplicaChannelFailures(), nil, nil, nil)
     }
 
     // MARK: Deviations from the role
 
-    func compare(_ found: DatabaseRules.PolledState, _ serverRole: DatabaseRules.ServerRole) {
-        switch DatabaseRules.deviation(found, serverRole, serverID: serverID) {
+    func compare(_ found: ServerRoleRequirements.PolledState, _ serverRole: ServerRoleRequirements.ServerRole) {
+        switch ServerRoleRequirements.deviation(found, serverRole, serverID: serverID) {
         case nil:
             deviation = nil
             repairs.succeeded(at: clock.now)
@@ -187,7 +187,7 @@ final class DatabaseHealth: DatabaseComponent {
 }
 
 /// Distinguishes transient failures of the replica channel from repeated failures at the same transaction.
-struct ChannelFailures: Sendable, Equatable {
+struct ReplicaChannelFailures: Sendable, Equatable {
     private(set) var position = GTIDPosition()
     private(set) var reason = ""
     private var failures = 0
@@ -201,7 +201,7 @@ struct ChannelFailures: Sendable, Equatable {
     /// Whether the applier failed on a missing or duplicate row. If all followers report that, the leader may be the
     /// one that differs. For accounts, routines and the like, the leader's state always wins, since clients have seen
     /// it.
-    var isAboutRows: Bool {
+    var isRowConflict: Bool {
         Self.rowErrors.contains { reason.hasPrefix("error \($0):") }
     }
 
@@ -218,7 +218,7 @@ struct ChannelFailures: Sendable, Equatable {
     }
 
     mutating func applied(_ position: GTIDPosition) {
-        if failures > 0, position != self.position { self = ChannelFailures() }
+        if failures > 0, position != self.position { self = ReplicaChannelFailures() }
     }
 }
 

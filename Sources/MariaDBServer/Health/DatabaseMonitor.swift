@@ -25,14 +25,14 @@ final class DatabaseMonitor: DatabaseComponent {
     private(set) var channel: ReplicaChannel?
     /// The LSN through which the database has applied the log.
     private(set) var applied: LSN = .zero
-    private(set) var resultSettings: ResultSettings?
-    private(set) var foreignTables: [ForeignTable] = []
+    private(set) var resultSettings: QueryResultSettings?
+    private(set) var foreignTables: [NonInnoDBTable] = []
     /// How long a global lock has blocked clients' writes on the primary, in seconds.
     private(set) var lockedSeconds = 0
     /// A GTID position that the database reached so long ago that no crash can lose it.
     private(set) var crashSafePosition = GTIDPosition()
     private var crashSafeCandidate: (since: ClusterCore.Instant, position: GTIDPosition)?
-    private var names = DatabaseRules.names
+    private var names = ServerRoleRequirements.names
 
     private static let queryTimeout = Duration.seconds(2)
     private static let blockedPollsMax = 20
@@ -76,7 +76,7 @@ final class DatabaseMonitor: DatabaseComponent {
                 blockedPolls += 1
                 if !answers || blockedPolls % Self.blockedPollsMax == 0 { runner.abandon() }
             }
-            try await clock.sleep(for: DiskWatch.interval)
+            try await clock.sleep(for: DiskStallMonitor.interval)
         }
     }
 
@@ -104,7 +104,7 @@ final class DatabaseMonitor: DatabaseComponent {
 
     private func poll(includingTables: Bool, includingLocks: Bool) async throws {
         let (isOpen, resultSettings) = try await runner.run { session throws(SQLError) in
-            (try DatabaseProbe.isBinlogOpen(session), try ResultSettings.read(session))
+            (try DatabaseProbe.isBinlogOpen(session), try QueryResultSettings.read(session))
         }
         guard isOpen else { return inspector.binlogClosed() }
         self.resultSettings = resultSettings
@@ -126,7 +126,7 @@ final class DatabaseMonitor: DatabaseComponent {
                 ? PluginAndAccountMaintenance.MaintenanceResult(account, loading: wanted, session) : nil
             // Skip the remaining queries while commits wait for their quorum, because they could block behind them.
             guard seen.semiSync.waitingSessions == 0 else {
-                return (seen, values, names, outcome, nil as [ReplicaChannel]?, nil as [ForeignTable]?, nil as Int?)
+                return (seen, values, names, outcome, nil as [ReplicaChannel]?, nil as [NonInnoDBTable]?, nil as Int?)
             }
             let channels = try DatabaseProbe.replicaChannels(session)
             // A local write that stopped the channel may have come after the first query.
@@ -187,7 +187,7 @@ final class DatabaseMonitor: DatabaseComponent {
         {
             try await health.noteEmptiedTable(failure)
             health.channelStopped(at: seen.slavePosition, "error \(failure.errno): \(failure.message)")
-            // `DatabaseRules` ignores a failed channel, so comparing would clear the deviation that was just recorded.
+            // `ServerRoleRequirements` ignores a failed channel, so comparing would clear the deviation that was just recorded.
             if cluster.isPaused, role == .replica { return }
         }
         guard let role, role == database.serverRole else { return commits.resetAckCheck() }
@@ -195,7 +195,7 @@ final class DatabaseMonitor: DatabaseComponent {
         // The replica channel's status is unknown if this poll saw waiting commits, which a replica normally never has.
         if role == .replica, channels == nil { return }
         health.compare(
-            DatabaseRules.PolledState(
+            ServerRoleRequirements.PolledState(
                 observation: seen, variables: values, channel: channel, captured: captured,
                 hasLostAck: commits.hasLostAck(seen), localWrite: applier.localWrite,
                 channelWasStarted: inspector.skips.channelWasStarted(seen)),
@@ -222,7 +222,7 @@ final class DatabaseMonitor: DatabaseComponent {
         crashSafeCandidate = (clock.now, position)
     }
 
-    private func reportNonInnoDBTables(_ tables: [ForeignTable]) {
+    private func reportNonInnoDBTables(_ tables: [NonInnoDBTable]) {
         let names = tables.prefix(10).map(\.description).joined(separator: ", ")
         logger.warning(
             "tables outside InnoDB are not held back until the quorum, nor undone after a crash; convert them to InnoDB",

@@ -22,7 +22,7 @@ final class PluginAndAccountMaintenance {
 
     var wantedPlugins: [String] { leadersPlugins.filter { !refusedPlugins.contains($0) } }
 
-    func record(_ outcome: MaintenanceResult, _ role: DatabaseRules.ServerRole?) {
+    func record(_ outcome: MaintenanceResult, _ role: ServerRoleRequirements.ServerRole?) {
         hasCompleted = outcome.isComplete
         plugins = outcome.plugins
         disabledEvents = role == .primary ? outcome.disabledEvents : nil

@@ -22,7 +22,7 @@ final class GTIDHistoryInspector: DatabaseComponent {
     /// The server's GTID state when it was last compared with the log.
     private(set) var comparedState = GTIDState()
     /// The kind of doubt raised by the last inspection that found orphans or required a copy.
-    var inspectedDoubt = Doubt.unusable
+    var inspectedDoubt = IntegrityDoubt.unusable
     /// Whether the next inspection accepts the database as complete.
     var isTrusted = false
     var binlogFailure: BinlogFailure?
@@ -110,7 +110,7 @@ final class GTIDHistoryInspector: DatabaseComponent {
                 // A transaction that is in the log but not yet known to be committed will soon be decided, so fail and
                 // retry.
                 if let lsn = try log.locate(gtid), lsn > committed {
-                    throw ControlError.wrongState("\(gtid) is in the log, and not known to be committed yet")
+                    throw ServerControlError.wrongState("\(gtid) is in the log, and not known to be committed yet")
                 }
             }
             if !orphans.isEmpty { return .orphans(Array(Set(orphans)).sorted { $0.sequence < $1.sequence }) }
@@ -126,10 +126,10 @@ final class GTIDHistoryInspector: DatabaseComponent {
         return found
     }
 
-    // MARK: Doubt and trust
+    // MARK: IntegrityDoubt and trust
 
     /// Records `doubt`, and returns an inspection result after which the database must be rebuilt or trusted.
-    private func needsCopy(_ doubt: Doubt, _ reason: String) -> HistoryComparison {
+    private func needsCopy(_ doubt: IntegrityDoubt, _ reason: String) -> HistoryComparison {
         inspectedDoubt = records.flags.contains(.isBlank) ? .unusable : doubt
         return .purged(reason: reason)
     }

@@ -1,4 +1,5 @@
 import ClusterCore
+import DataTransfer
 import Foundation
 import MariaDBClient
 import MariaDBWire
@@ -28,7 +29,7 @@ struct LogReplay: Sendable {
     /// Runs each repair separately, and continues after one that the server refuses. Blocks.
     ///
     /// - Returns: The server's errors.
-    func runBestEffort(_ repairs: [LostChanges.Repair]) throws -> [SQLError] {
+    func runBestEffort(_ repairs: [CrashRepairPlanner.Repair]) throws -> [SQLError] {
         try repairs.compactMap { repair in
             do { try run([repair]) } catch let error as SQLError where error.kind == .server { return error }
             return nil
@@ -36,7 +37,7 @@ struct LogReplay: Sendable {
     }
 
     /// Runs the repairs in order, and stops at the first error. Blocks.
-    func run(_ repairs: [LostChanges.Repair]) throws {
+    func run(_ repairs: [CrashRepairPlanner.Repair]) throws {
         var group: [ReplayedTransaction] = []
         for repair in repairs {
             switch repair {
@@ -73,15 +74,15 @@ struct LogReplay: Sendable {
     private func write(_ parts: [ReplayedTransaction], to path: String) throws {
         try DurableFile.write("", to: path)
         guard let file = FileHandle(forWritingAtPath: path)
-        else { throw ControlError.commandFailed("cannot write \(path)") }
+        else { throw ServerControlError.commandFailed("cannot write \(path)") }
         try file.write(contentsOf: Array(buffer: BinlogFile.bytes(of: [])))
         for part in parts {
             let gtid = part.gtid
-            guard var next = places[gtid] else { throw ControlError.wrongState("the log has no \(gtid)") }
+            guard var next = places[gtid] else { throw ServerControlError.wrongState("the log has no \(gtid)") }
             var isWhole = false
             while !isWhole {
                 guard let batch = try log.read(from: next, bytesMax: 1).first else {
-                    throw ControlError.wrongState("the log ends within \(gtid)")
+                    throw ServerControlError.wrongState("the log ends within \(gtid)")
                 }
                 for entry in try batch.entries() where entry.gtid == gtid {
                     let events =
@@ -109,10 +110,10 @@ struct LogReplay: Sendable {
         try write(parts, to: binlog)
         try ServerProgram.run(try ServerProgram.require("mariadb-binlog"), ["--no-defaults", binlog], output: text)
         guard let input = FileHandle(forReadingAtPath: text) else {
-            throw ControlError.commandFailed("cannot read \(text)")
+            throw ServerControlError.commandFailed("cannot read \(text)")
         }
         try withSession { session in
-            var parser = SourceLogParser()
+            var parser = BinlogTextParser()
             while let piece = try input.read(upToCount: 1 << 20), !piece.isEmpty {
                 parser.feed([UInt8](piece))
                 while let step = parser.next() {
@@ -125,7 +126,7 @@ struct LogReplay: Sendable {
         }
     }
 
-    private func run(_ step: SourceLogParser.Step, _ session: SQLSession) throws(SQLError) {
+    private func run(_ step: BinlogTextParser.Step, _ session: SQLSession) throws(SQLError) {
         switch step {
         case .begin, .undone: break
         case .rows(let text, _):

@@ -10,7 +10,7 @@ import Replication
 
 /// Restores the changes that are in a killed server's binlog, but that its crash recovery lost.
 ///
-/// Transactions through ``DatabaseRecords/crashSafePosition`` are safe. For later ones, ``LostChanges`` decides what
+/// Transactions through ``PersistedDatabaseState/crashSafePosition`` are safe. For later ones, ``CrashRepairPlanner`` decides what
 /// may be missing. The agent replays that from the replicated log, with binary logging off.
 @NodeLoop
 final class LostChangeRecovery: DatabaseComponent {
@@ -24,7 +24,7 @@ final class LostChangeRecovery: DatabaseComponent {
 
     /// - Parameter isTrusted: Replays as much as possible, even if the result is uncertain.
     /// - Returns: Why the database needs a rebuild; nil if it is complete.
-    func run(isTrusted: Bool = false) async throws -> (Doubt, reason: String)? {
+    func run(isTrusted: Bool = false) async throws -> (IntegrityDoubt, reason: String)? {
         guard mayLackChanges else { return nil }
         let control = try requireControl()
         try await dropHalfFilledTables()
@@ -100,16 +100,16 @@ final class LostChangeRecovery: DatabaseComponent {
     private func werePrepared(_ branches: Set<String>) async throws -> Bool {
         let crashSafePosition = records.crashSafePosition
         return try await readLog { log in
-            var earlier = LostChanges()
+            var earlier = CrashRepairPlanner()
             try log.forEachTransaction(after: GTIDPosition(), through: crashSafePosition) { entry, _ in
-                if let gtid = entry.gtid, let change = LoggedChange(entry.body) { earlier.add(change, of: gtid) }
+                if let gtid = entry.gtid, let change = CrashUnsafeChange(entry.body) { earlier.add(change, of: gtid) }
             }
             return earlier.prepared(of: branches) == branches
         }
     }
 
     private struct RecentChanges {
-        var changes = LostChanges()
+        var changes = CrashRepairPlanner()
         /// The LSN at which each transaction begins.
         var places: [GTID: LSN] = [:]
     }
@@ -120,7 +120,7 @@ final class LostChangeRecovery: DatabaseComponent {
         return try await readLog { log in
             var doubt = RecentChanges()
             try log.forEachTransaction(after: crashSafePosition, through: held) { entry, lsn in
-                guard let gtid = entry.gtid, let change = LoggedChange(entry.body, sequences: sequences)
+                guard let gtid = entry.gtid, let change = CrashUnsafeChange(entry.body, sequences: sequences)
                 else { return }
                 doubt.changes.add(change, of: gtid)
                 doubt.places[gtid] = lsn
@@ -163,9 +163,9 @@ extension Log {
 extension DatabaseControl {
     /// Reads the server state that shows whether `changes` survived: prepared XA branches, tables and the applied
     /// position.
-    func observeEffects(_ changes: LostChanges) async throws -> LostChanges.Found {
+    func observeEffects(_ changes: CrashRepairPlanner) async throws -> CrashRepairPlanner.ObservedServerState {
         let tables = Set(changes.filledTables)
-        var found = LostChanges.Found(
+        var found = CrashRepairPlanner.ObservedServerState(
             preparedBranches: try await preparedBranches(), tables: [], completed: try await observe().slavePosition)
         found.tables = try await runner.run { session throws(SQLError) in
             var there: Set<TableName> = []

@@ -71,7 +71,7 @@ final class OrphanExporter: DatabaseComponent {
         } else if let binlog = server.binlog {
             try await binlog.exportOrphans(after: common.description, to: directory)
         } else {
-            throw ControlError.wrongState(
+            throw ServerControlError.wrongState(
                 "the binlog of an attached server is not read by the agent; look at it with: mariadb-binlog "
                     + "--start-position='\(common)' BINLOG…")
         }
@@ -102,12 +102,14 @@ final class OrphanExporter: DatabaseComponent {
         var configuration = database.dumpConfiguration(from: common, semiSync: false)
         configuration.gtidStrictMode = false
         var files: [String]
-        do { files = try await OrphanReader.read(configuration, to: directory) } catch let error as BinlogSourceError {
+        do { files = try await OrphanBinlogDumper.read(configuration, to: directory) } catch let error
+            as BinlogSourceError
+        {
             // The server may lack the start GTID, because an orphan took its sequence number. Read its whole binlog
             // then.
             guard [.positionPurged, .positionUnknown, .positionDiverged].contains(error.code) else { throw error }
             configuration.start = GTIDPosition()
-            files = try await OrphanReader.read(configuration, to: directory)
+            files = try await OrphanBinlogDumper.read(configuration, to: directory)
             logger.error(
                 "the export of unconfirmed writes in \(directory) may be incomplete if older binary logs were deleted. It may also hold writes that the cluster has: compare before you replay any",
                 metadata: ["error": "\(error)"])

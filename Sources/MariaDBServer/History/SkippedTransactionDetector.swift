@@ -39,7 +39,8 @@ final class SkippedTransactionDetector: DatabaseComponent {
             if let skipped = try await gap(since: early, through: before.slavePosition, ignoringUnlogged: true) {
                 early.isSuspect = true
                 replicaCheckpoint = early
-                throw ControlError.wrongState("somebody made its replica channel skip transactions, \(skipped) first")
+                throw ServerControlError.wrongState(
+                    "somebody made its replica channel skip transactions, \(skipped) first")
             }
         }
         replicaCheckpoint = mark
@@ -151,6 +152,6 @@ extension Log {
         guard let lsn = try locate(gtid),
             let entry = try read(from: lsn, bytesMax: 1).first?.entries().first(where: { $0.gtid == gtid })
         else { return false }
-        return entry.kind == .transaction && StatementTransaction.isWhole(entry.body)
+        return entry.kind == .transaction && StatementBasedTransaction.isWhole(entry.body)
     }
 }

@@ -65,7 +65,7 @@ final class CopyServer: NodeComponent {
         while driver.damage == nil, try await !driver.waitUntilApplied(request.through, within: Self.pollInterval) {
             guard clock.now < deadline else { throw CopyError("the donor's database is too far behind the log") }
         }
-        do { try await DirtyPages.write(driver.server.administration, within: Self.flushTimeout) } catch {
+        do { try await DirtyPageFlusher.write(driver.server.administration, within: Self.flushTimeout) } catch {
             logger.debug("cannot flush dirty pages before the copy", metadata: ["error": "\(error)"])
         }
         switch driver.role.state {

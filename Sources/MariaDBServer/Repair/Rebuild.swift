@@ -23,7 +23,7 @@ final class Rebuild: NodeComponent {
     private(set) var obstacle: String?
     /// When the last rebuild finished, in ISO 8601.
     private(set) var copiedAt: String?
-    var ineffectiveCopies = IneffectiveCopies()
+    var circuitBreaker = RebuildCircuitBreaker()
 
     private let consensus: Consensus
     /// Asks the leader for permission to rebuild. The copy itself runs as an action of the role reconciler.
@@ -54,7 +54,7 @@ final class Rebuild: NodeComponent {
     }
 
     var environment: NodeEnvironment { consensus.environment }
-    var progress: RebuildRecord? { transfer.withLock { $0 }?.record(at: clock.now) }
+    var progress: MemberRebuildStatus? { transfer.withLock { $0 }?.record(at: clock.now) }
 
     // MARK: Explicit requests
 
@@ -121,7 +121,7 @@ final class Rebuild: NodeComponent {
             return "it may hold writes that the recovered cluster lacks; look at them first"
         }
         guard configuration.database.rebuild == .automatic else { return "database.rebuild = \"ask\"" }
-        return ineffectiveCopies.obstacle(for: reason)
+        return circuitBreaker.obstacle(for: reason)
     }
 
     private func startIfPermitted(for reason: String) async throws {
@@ -162,7 +162,7 @@ final class Rebuild: NodeComponent {
         do { try await install(from: donor, with: receiver, through: lsn, stop: stop) } catch {
             failedDonors = failedDonors.filter { $0 != donor.number } + [donor.number]
             let phase = transfer.withLock { $0?.phase }
-            if !Task.isCancelled, phase == .preparing { ineffectiveCopies.couldNotPrepare("\(error)") }
+            if !Task.isCancelled, phase == .preparing { circuitBreaker.couldNotPrepare("\(error)") }
             // A reported failure ends `wolfscale rebuild`. One interrupted transfer, as when the donor changes its
             // role, is not reported, because the request stays and another donor can serve it.
             if isDonorBusy || (requested != nil && phase == .copying && !isRetry) {
@@ -242,7 +242,7 @@ final class Rebuild: NodeComponent {
     }
 
     func succeeded() {
-        ineffectiveCopies.replaced(because: reason, at: clock.now)
+        circuitBreaker.replaced(because: reason, at: clock.now)
         mayHaveOldData = true
         (requested, obstacle, failedAttempts, failedDonors, hasStoppedServer) = (nil, nil, 0, [], false)
     }

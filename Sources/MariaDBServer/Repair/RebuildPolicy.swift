@@ -85,7 +85,7 @@ enum RebuildPolicy {
 
 /// Stops automatic rebuilds after several have not helped. The data files are not the cause then, and further copies
 /// would only load the donors.
-struct IneffectiveCopies: Sendable {
+struct RebuildCircuitBreaker: Sendable {
     /// The number of installed copies that never started to replicate.
     private var count = 0
     private static let countMax = 2

@@ -51,17 +51,17 @@ struct RebuildProgress: Sendable {
         return UInt64(Double(copiedBytes - first.bytes) / seconds)
     }
 
-    func record(at now: ClusterCore.Instant) -> RebuildRecord {
+    func record(at now: ClusterCore.Instant) -> MemberRebuildStatus {
         let left = totalBytes > copiedBytes ? totalBytes - copiedBytes : 0
         let rate = bytesPerSecond(at: now)
-        return RebuildRecord(
+        return MemberRebuildStatus(
             phase: failure == nil ? phase.rawValue : "failed", donor: donor, bytesCopied: copiedBytes,
             bytesTotal: totalBytes, bytesPerSecond: rate,
             secondsLeft: phase == .copying && rate > 0 ? Double(left) / Double(rate) : nil, failure: failure)
     }
 }
 
-extension RebuildRecord {
+extension MemberRebuildStatus {
     /// The progress as text, such as `copying from db2: 1200 of 5000 MB at 110 MB/s, about 35 s left`.
     package var description: String {
         switch phase {

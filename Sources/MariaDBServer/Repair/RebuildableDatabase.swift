@@ -11,7 +11,7 @@ protocol RebuildableDatabase: AnyObject, Sendable {
     var damage: String? { get }
     /// The GTID position at which the applier has stopped permanently; nil if it has not.
     var stoppedAt: String? { get }
-    var doubt: Doubt? { get }
+    var doubt: IntegrityDoubt? { get }
     /// Whether the orphans of a diverged database have been exported.
     var hasExported: Bool { get }
     /// Whether the database has writes that a forced recovery discarded from the log.
@@ -25,8 +25,8 @@ protocol RebuildableDatabase: AnyObject, Sendable {
     // MARK: The blocking steps of installing a copy, as documented in `DatabaseServer`
 
     nonisolated func copyReceiver() throws -> CopyReceiver
-    nonisolated func check(_ copy: CopyBeginning) throws
-    nonisolated func makeRoom(for copy: CopyBeginning) throws
+    nonisolated func check(_ copy: CopyHeader) throws
+    nonisolated func makeRoom(for copy: CopyHeader) throws
     nonisolated func finishReplacing() throws
     nonisolated func removeReplaced() throws
 }
@@ -37,8 +37,8 @@ extension DatabaseDriver: RebuildableDatabase {
     func recordReplacement(holding position: GTIDPosition) async { await records.replaced(holding: position) }
 
     nonisolated func copyReceiver() throws -> CopyReceiver { try server.copyReceiver() }
-    nonisolated func check(_ copy: CopyBeginning) throws { try server.check(copy) }
-    nonisolated func makeRoom(for copy: CopyBeginning) throws { try server.makeRoom(for: copy) }
+    nonisolated func check(_ copy: CopyHeader) throws { try server.check(copy) }
+    nonisolated func makeRoom(for copy: CopyHeader) throws { try server.makeRoom(for: copy) }
     nonisolated func finishReplacing() throws { try server.finishReplacing() }
     nonisolated func removeReplaced() throws { try server.removeReplaced() }
 }

@@ -16,7 +16,7 @@ extension DatabaseControl {
             }
             let known = try session.execute("SELECT Host FROM mysql.global_priv WHERE User = ?", [.string(user)])
             guard known.rows.isEmpty else {
-                for warning in try Self.excessRights(of: user, session) { logger.warning("\(warning)") }
+                for warning in try Self.excessPrivileges(of: user, session) { logger.warning("\(warning)") }
                 return
             }
             let name = "'\(try session.escape(user))'@'%'"
@@ -26,7 +26,7 @@ extension DatabaseControl {
     }
 
     /// A warning for each account named `user` that has more privileges than an application needs.
-    package static func excessRights(of user: String, _ session: SQLSession) throws(SQLError) -> [String] {
+    package static func excessPrivileges(of user: String, _ session: SQLSession) throws(SQLError) -> [String] {
         var warnings: [String] = []
         let hosts = try session.execute("SELECT Host FROM mysql.global_priv WHERE User = ?", [.string(user)]).rows
         for host in hosts.compactMap({ $0[0] }) {
@@ -79,7 +79,7 @@ extension DatabaseControl {
                 if try DatabaseProbe.observe(session).semiSync.clients < before { found.append(row.replica) }
             }
             // Revoke without logging, because a logged statement would wait for followers that may be offline.
-            // ``AccountWatch`` replicates the change later.
+            // ``UnloggedAccountMonitor`` replicates the change later.
             try session.query("SET SESSION sql_log_bin = 0")
             let revoked = try Self.revoke(Set(found.map(\.user)), session)
             try session.query("SET SESSION sql_log_bin = 1")

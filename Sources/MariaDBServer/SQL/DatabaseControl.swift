@@ -51,7 +51,7 @@ package struct DatabaseControl: Sendable {
                 try session.query(
                     """
                     SET STATEMENT gtid_domain_id = \(gtid.domain), server_id = \(gtid.server), \
-                    gtid_seq_no = \(gtid.sequence) FOR \(NeededEvents.placeholder)
+                    gtid_seq_no = \(gtid.sequence) FOR \(FollowerEventFilter.placeholder)
                     """)
             }
         }
@@ -60,12 +60,13 @@ package struct DatabaseControl: Sendable {
     /// Sets the global variables that `role` requires, except a primary's `read_only`, which is the last step of a
     /// promotion.
     static func applySettings(
-        _ role: DatabaseRules.ServerRole, serverID: UInt32, and more: [DatabaseRules.RequiredVariable] = [],
+        _ role: ServerRoleRequirements.ServerRole, serverID: UInt32,
+        and more: [ServerRoleRequirements.RequiredVariable] = [],
         _ session: SQLSession
     ) throws(SQLError) {
-        var names = DatabaseRules.names
+        var names = ServerRoleRequirements.names
         let found = try DatabaseProbe.values(session, &names)
-        for setting in DatabaseRules.settings(role, serverID: serverID) + more {
+        for setting in ServerRoleRequirements.settings(role, serverID: serverID) + more {
             guard let value = found[setting.name], !setting.isMet(by: value),
                 role == .replica || setting.name != "read_only"
             else { continue }
@@ -77,7 +78,7 @@ package struct DatabaseControl: Sendable {
     /// Enables semi-sync, so that every commit waits for the agent's ACK.
     ///
     /// - Parameter strictness: The variables that decide which client statements the server accepts.
-    func holdCommits(serverID: UInt32, strictness: [DatabaseRules.RequiredVariable]) async throws {
+    func holdCommits(serverID: UInt32, strictness: [ServerRoleRequirements.RequiredVariable]) async throws {
         try await runner.run { session throws(SQLError) in
             try Self.applySettings(.primary, serverID: serverID, and: strictness, session)
             try Self.resumeSemiSync(session)
@@ -144,7 +145,7 @@ package struct DatabaseControl: Sendable {
             logger.info("transactions are in the way of read_only; trying again", metadata: ["attempt": "\(attempt)"])
             try await clock.sleep(for: Self.retryStep * attempt)
         }
-        throw ControlError.wrongState(
+        throw ServerControlError.wrongState(
             "transactions or LOCK TABLES of clients have kept read_only from being set for 10 s; end them, or try again later"
         )
     }
@@ -226,7 +227,7 @@ struct WriteBarrier: Sendable {
         } catch {
             runner.close()
             guard error.errno == ServerErrno.lockWaitTimeout else { throw error }
-            throw ControlError.wrongState("a long statement keeps this leader from stopping all writes")
+            throw ServerControlError.wrongState("a long statement keeps this leader from stopping all writes")
         }
     }
 

@@ -55,7 +55,7 @@ package struct AttachedServer: DatabaseServer, RunningServer {
                 await answers(threads)
             }
             guard isUp else {
-                throw ControlError.unresponsive(
+                throw ServerControlError.unresponsive(
                     "database.start_command succeeded, but \(administration.address) did not answer within 120 s")
             }
         }
@@ -89,10 +89,10 @@ package struct AttachedServer: DatabaseServer, RunningServer {
     private func prepare() async throws {
         try await threads.runIfActive {
             switch AttachedServerCheck(administration: administration).run() {
-            case .notRunning(let reason), .refused(let reason): throw ControlError.unresponsive(reason)
+            case .notRunning(let reason), .refused(let reason): throw ServerControlError.unresponsive(reason)
             case .answered(let found):
                 if let complaint = AttachedServerCheck.complaint(found, at: "\(administration.address)") {
-                    throw ControlError.wrongState(complaint)
+                    throw ServerControlError.wrongState(complaint)
                 }
             }
             let session = try SQLSession(administration)
@@ -107,7 +107,7 @@ package struct AttachedServer: DatabaseServer, RunningServer {
     package var agentAccount: AgentAccount? { nil }
 
     /// An attached primary gets the default values, because its settings from before it was a replica are unknown.
-    package var strictness: [DatabaseRules.RequiredVariable] { DatabaseRules.strictness }
+    package var strictness: [ServerRoleRequirements.RequiredVariable] { ServerRoleRequirements.strictness }
 
     /// Scheduled events always run on an attached primary, unless its option file has `event_scheduler = DISABLED`.
     package var runsEvents: Bool { true }
@@ -115,12 +115,12 @@ package struct AttachedServer: DatabaseServer, RunningServer {
     // An attached server cannot be copied: the agent can neither access its files nor shut it down.
     package func copySource(isPrimary: Bool) throws -> CopyDonor.Source { throw Self.copiesUnsupported }
     package func copyReceiver() throws -> CopyReceiver { throw Self.copiesUnsupported }
-    package func check(_ copy: CopyBeginning) throws { throw Self.copiesUnsupported }
-    package func makeRoom(for copy: CopyBeginning) throws { throw Self.copiesUnsupported }
+    package func check(_ copy: CopyHeader) throws { throw Self.copiesUnsupported }
+    package func makeRoom(for copy: CopyHeader) throws { throw Self.copiesUnsupported }
     package func finishReplacing() throws { throw Self.copiesUnsupported }
     package func removeReplaced() throws {}
 
-    private static let copiesUnsupported = ControlError.wrongState(
+    private static let copiesUnsupported = ServerControlError.wrongState(
         "the agent copies only servers that it runs itself (database.managed = true). For this one, follow \"Replace a database by hand\" "
             + "in /usr/share/doc/wolfscale/docs/maintain.md")
 
@@ -131,7 +131,7 @@ package struct AttachedServer: DatabaseServer, RunningServer {
     func fence() async throws {
         try await shell(fenceCommand, key: "database.fence_command")
         guard await !answers(threads) else {
-            throw ControlError.wrongState("database.fence_command succeeded, but the server still answers")
+            throw ServerControlError.wrongState("database.fence_command succeeded, but the server still answers")
         }
     }
 

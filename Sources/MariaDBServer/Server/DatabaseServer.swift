@@ -20,7 +20,7 @@ package protocol DatabaseServer: Sendable {
     func start() async throws -> StartedServer
 
     /// The configured values of the variables that decide which statements the server accepts as a primary.
-    var strictness: [DatabaseRules.RequiredVariable] { get }
+    var strictness: [ServerRoleRequirements.RequiredVariable] { get }
 
     /// Whether the event scheduler runs while this server is the primary.
     var runsEvents: Bool { get }
@@ -32,9 +32,9 @@ package protocol DatabaseServer: Sendable {
     /// A receiver that stores a copy of another member's data beside this server's data directory.
     func copyReceiver() throws -> CopyReceiver
     /// Throws if this host cannot use or store the copy. Called while the server still runs.
-    func check(_ copy: CopyBeginning) throws
+    func check(_ copy: CopyHeader) throws
     /// Removes the old data if the disk cannot hold the copy as well. The server must be stopped.
-    func makeRoom(for copy: CopyBeginning) throws
+    func makeRoom(for copy: CopyHeader) throws
     /// Replaces this server's data directory with the completed copy.
     func finishReplacing() throws
     /// Deletes the old data directory that ``finishReplacing()`` set aside.

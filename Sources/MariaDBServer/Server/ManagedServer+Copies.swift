@@ -32,14 +32,14 @@ extension ManagedServer {
             unpackProgram: try Self.findForCopies("mbstream"), log: paths.run + "/copy-received.log")
     }
 
-    package static func findForCopies(_ name: String) throws(ControlError) -> String {
+    package static func findForCopies(_ name: String) throws(ServerControlError) -> String {
         if let path = ServerProgram.find(name) { return path }
-        throw ControlError.cannotStart("\(name) is not installed; on Debian: apt-get install mariadb-backup")
+        throw ServerControlError.cannotStart("\(name) is not installed; on Debian: apt-get install mariadb-backup")
     }
 
     func version() throws -> String { try ServerProgram.run(try ServerProgram.require("mariadbd"), ["--version"]) }
 
-    package func check(_ copy: CopyBeginning) throws {
+    package func check(_ copy: CopyHeader) throws {
         let own = try version()
         if let theirs = ServerVersion(programOutput: copy.version), let ours = ServerVersion(programOutput: own),
             (theirs.major, theirs.minor) > (ours.major, ours.minor)
@@ -72,7 +72,7 @@ extension ManagedServer {
         for path in [paths.copy, paths.replaced] { try DurableFile.remove(path) }
     }
 
-    package func makeRoom(for copy: CopyBeginning) throws {
+    package func makeRoom(for copy: CopyHeader) throws {
         guard try room(for: copy) == .insteadOfOld else { return }
         logger.warning(
             "there is no room for the old database beside the copy, so the old database is removed first",
@@ -81,7 +81,7 @@ extension ManagedServer {
         try DurableFile.remove(paths.replaced)
     }
 
-    private func room(for copy: CopyBeginning) throws -> CopyDiskSpace {
+    private func room(for copy: CopyHeader) throws -> CopyDiskSpace {
         try CopyDiskSpace.find(
             dataBytes: copy.dataBytes, freeBytes: try DiskSpace(of: parentDirectory).availableBytes,
             oldBytes: UnloggedWritesMarker(paths: paths).areSuspected ? 0 : DirectorySize.bytes(of: paths.files),
@@ -121,7 +121,7 @@ extension ManagedServer {
             case .position(let recorded): position = recorded
             case .inTable(let least):
                 guard var found = GTIDPosition(try session.query("SELECT @@global.gtid_slave_pos").scalar ?? "") else {
-                    throw ControlError.wrongState("the copy does not know its position")
+                    throw ServerControlError.wrongState("the copy does not know its position")
                 }
                 found.advance(to: least)
                 position = found

@@ -42,8 +42,8 @@ extension ManagedServer {
             directory: unfinished, temporary: paths.temporary, log: paths.errorLog, options: options
         ).run()
         // Not every release of `mariadb-install-db` records its version in the data directory.
-        if UpgradeMark.read(in: unfinished) == nil, let version = ServerVersion(programOutput: try version()) {
-            try UpgradeMark.write(version, in: unfinished)
+        if UpgradeInfoFile.read(in: unfinished) == nil, let version = ServerVersion(programOutput: try version()) {
+            try UpgradeInfoFile.write(version, in: unfinished)
         }
         try DurableFile.remove(paths.files)
         // `mariadb-install-db` leaves the system tables unsynced.
@@ -66,7 +66,7 @@ extension ManagedServer {
             }
         }
         if code != 0 && errno == EADDRINUSE {
-            throw ControlError.portInUse(
+            throw ServerControlError.portInUse(
                 "\(host):\(options.port) is in use by another program, so the managed MariaDB can't listen there; "
                     + "stop that program or set database.port to a free port")
         }
@@ -120,13 +120,13 @@ extension ManagedServer {
     /// Refuses a downgrade: an older series cannot read a newer one's files, and may damage them. A copy from a member
     /// of the older series can replace them.
     func requireReadableFiles() throws {
-        guard let written = UpgradeMark.read(in: paths.data),
+        guard let written = UpgradeInfoFile.read(in: paths.data),
             let installed = ServerVersion(programOutput: try version())
         else { return }
         if let failure = Self.obstacle(toStarting: installed, onFilesOf: written) { throw failure }
     }
 
-    static func obstacle(toStarting installed: ServerVersion, onFilesOf written: ServerVersion) -> ControlError? {
+    static func obstacle(toStarting installed: ServerVersion, onFilesOf written: ServerVersion) -> ServerControlError? {
         guard installed.series < written.series else { return nil }
         return .damaged(
             "MariaDB \(installed.series) is installed here, and cannot read the files that MariaDB \(written.series) has written. "
@@ -139,7 +139,7 @@ extension ManagedServer {
     /// - Parameter adopted: The server was already running, so only an interrupted upgrade is repeated.
     func upgradeTables(adopted: Bool) async {
         do {
-            let done = UpgradeMark.read(in: paths.data)
+            let done = UpgradeInfoFile.read(in: paths.data)
             guard done != nil || !adopted, let running = try await replicaVersion(), running.series != done?.series
             else {
                 return
@@ -154,8 +154,8 @@ extension ManagedServer {
             }
             try await BlockingThread.run("upgrade") {
                 try DurableFile.syncFileSystem(of: paths.data)
-                if UpgradeMark.read(in: paths.data)?.series != running.series {
-                    try UpgradeMark.write(running, in: paths.data)
+                if UpgradeInfoFile.read(in: paths.data)?.series != running.series {
+                    try UpgradeInfoFile.write(running, in: paths.data)
                 }
             }
             logger.notice("the system tables are those of MariaDB \(running.series)")

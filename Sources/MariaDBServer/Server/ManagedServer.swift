@@ -53,8 +53,8 @@ package struct ManagedServer: DatabaseServer {
             connectTimeout: .seconds(5))
     }
 
-    package var strictness: [DatabaseRules.RequiredVariable] {
-        DatabaseRules.strictness.map { .init(name: $0.name, value: options.value(of: $0.name) ?? $0.value) }
+    package var strictness: [ServerRoleRequirements.RequiredVariable] {
+        ServerRoleRequirements.strictness.map { .init(name: $0.name, value: options.value(of: $0.name) ?? $0.value) }
     }
 
     package var runsEvents: Bool { ["ON", "1"].contains(options.value(of: "event_scheduler")?.uppercased() ?? "ON") }
@@ -93,7 +93,8 @@ package struct ManagedServer: DatabaseServer {
         }
         if process.isRunning {
             await process.fence()
-            throw ControlError.unresponsive("mariadbd accepted connections, but did not answer; see \(paths.errorLog)")
+            throw ServerControlError.unresponsive(
+                "mariadbd accepted connections, but did not answer; see \(paths.errorLog)")
         }
         let messages = readErrorLog(from: logStart)
         if !hasRolledBack, messages.contains(Self.preparedMessage), CopyReceiver.mark(in: paths.data) != nil {
@@ -192,7 +193,7 @@ package struct ManagedServer: DatabaseServer {
     ]
 
     /// Turns the error log of a failed start into one error with a remedy.
-    static func explain(_ log: String, paths: ServerPaths, port: Int) -> ControlError {
+    static func explain(_ log: String, paths: ServerPaths, port: Int) -> ServerControlError {
         let errors = log.split(separator: "\n").filter { $0.contains("[ERROR]") }.map(String.init)
         let last = errors.first ?? log.split(separator: "\n").last.map(String.init) ?? "no message"
         if log.contains("init-rpl-role") || log.contains("Cannot truncate") || log.contains("cannot be trimmed")

@@ -25,7 +25,7 @@ package final class ServerProcess: RunningServer {
     }
 
     /// Starts `arguments[0]` with its output in `log`. It inherits none of the agent's other file descriptors.
-    static func spawn(_ arguments: [String], log: String) throws(ControlError) -> ServerProcess {
+    static func spawn(_ arguments: [String], log: String) throws(ServerControlError) -> ServerProcess {
         ServerProcess(pid: try ChildProcess.spawn(arguments, log: log), isChild: true)
     }
 

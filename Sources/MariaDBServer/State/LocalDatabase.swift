@@ -41,7 +41,7 @@ final class LocalDatabase: NodeComponent {
     let reconciler: RoleReconciler<DatabaseRole>
     let capture: Capture
     let relay: Relay
-    let records: DatabaseRecords
+    let records: PersistedDatabaseState
     let timeouts: ServerTimeouts
     /// The administrative session; nil while the server is down. Each start opens a new one, so that a late statement
     /// never reaches the next server process.
@@ -55,7 +55,7 @@ final class LocalDatabase: NodeComponent {
         reconciler = RoleReconciler(DatabaseRole(), leadership: leadership, logger: environment.logger)
         capture = Capture(consensus: leadership.consensus, batchEntriesMax: environment.configuration.wal.batchSize)
         relay = leadership.consensus.relay
-        records = DatabaseRecords(environment)
+        records = PersistedDatabaseState(environment)
         capture.onEvent = { [weak reconciler] in reconciler?.handle($0) }
         leadership.consensus.source = capture
     }
@@ -79,7 +79,7 @@ final class LocalDatabase: NodeComponent {
     var orphanDirectory: String { paths.dataDirectory + "/orphans" }
 
     /// The server's stable role; nil during a role change.
-    var serverRole: DatabaseRules.ServerRole? {
+    var serverRole: ServerRoleRequirements.ServerRole? {
         if case .primary = reconciler.machine.state { return .primary }
         return reconciler.machine.state == .replica ? .replica : nil
     }
@@ -110,7 +110,7 @@ extension DatabaseComponent {
     var environment: NodeEnvironment { database.environment }
     var server: any DatabaseServer { database.server }
     var capture: Capture { database.capture }
-    var records: DatabaseRecords { database.records }
+    var records: PersistedDatabaseState { database.records }
     var timeouts: ServerTimeouts { database.timeouts }
     var control: DatabaseControl? { database.control }
     var role: DatabaseRole { database.reconciler.machine }
@@ -118,7 +118,7 @@ extension DatabaseComponent {
 
     func handle(_ event: DatabaseEvent) { database.reconciler.handle(event) }
 
-    func requireControl() throws(ControlError) -> DatabaseControl {
+    func requireControl() throws(ServerControlError) -> DatabaseControl {
         guard let control else { throw .wrongState("the server is not running") }
         return control
     }

@@ -34,7 +34,7 @@ extension ReplicaVerification {
 
     /// Compares the options of the sequences that exist on all members.
     func compareSequences(
-        in range: TableRange, except differing: DifferingTables, _ checks: ReplicatedChecksums
+        in range: TableNameRange, except differing: DifferingTables, _ checks: ReplicatedChecksums
     ) async throws {
         let names = try await checks.read { session throws(SQLError) in try range.sequences(session) }
             .filter { differing.allows($0.table, in: $0.schema) }
@@ -113,15 +113,15 @@ private enum DefinitionRepair {
             let parts = object.split(separator: " ", maxSplits: 1).map(String.init)
             guard parts.count == 2 else { continue }
             switch parts[0] {
-            case "view": if let name = TableRange.Name(parts[1]) { try logView(name, session) }
-            case "trigger": if let name = TableRange.Name(parts[1]) { try logTriggers(like: name, session) }
+            case "view": if let name = TableNameRange.Name(parts[1]) { try logView(name, session) }
+            case "trigger": if let name = TableNameRange.Name(parts[1]) { try logTriggers(like: name, session) }
             case "database": try logDatabase(parts[1], session)
             default: continue
             }
         }
     }
 
-    private static func logView(_ name: TableRange.Name, _ session: SQLSession) throws(SQLError) {
+    private static func logView(_ name: TableNameRange.Name, _ session: SQLSession) throws(SQLError) {
         let found: [String: String]?
         do throws(SQLError) { found = try session.query("SHOW CREATE VIEW \(name.quoted)").dictionaries.first } catch {
             // There is no such view, or a table has its name.
@@ -136,8 +136,8 @@ private enum DefinitionRepair {
     }
 
     /// Recreates all triggers of the trigger's table. Their order matters, and a recreated trigger moves to the end.
-    private static func logTriggers(like name: TableRange.Name, _ session: SQLSession) throws(SQLError) {
-        let schema = TableRange.literal(name.schema)
+    private static func logTriggers(like name: TableNameRange.Name, _ session: SQLSession) throws(SQLError) {
+        let schema = TableNameRange.literal(name.schema)
         let triggers = try session.query(
             """
             SELECT EVENT_OBJECT_TABLE, TRIGGER_NAME, SQL_MODE FROM information_schema.TRIGGERS \
@@ -156,7 +156,7 @@ private enum DefinitionRepair {
                 guard let trigger = row[1], let mode = row[2] else { continue }
                 let found = try session.query("SHOW CREATE TRIGGER \(SQLSession.quoted(trigger))").dictionaries.first
                 guard let found, let text = found["SQL Original Statement"] else { continue }
-                try session.query("SET SESSION sql_mode = \(TableRange.literal(mode))")
+                try session.query("SET SESSION sql_mode = \(TableNameRange.literal(mode))")
                 try create(text, like: found, session)
             }
             try session.query("SET SESSION sql_mode = ''")

@@ -48,16 +48,16 @@ extension ReplicaVerification {
     private static let tablesMax = 1_000
 
     /// Compares accounts, routines and databases, and returns the ranges of tables to compare next.
-    private func plan(_ only: String?, _ checks: ReplicatedChecksums) async throws -> [TableRange] {
+    private func plan(_ only: String?, _ checks: ReplicatedChecksums) async throws -> [TableNameRange] {
         if let only {
-            guard let name = TableRange.Name(only) else { throw Verifier.noTable(only) }
-            return [TableRange(only: name)]
+            guard let name = TableNameRange.Name(only) else { throw Verifier.noTable(only) }
+            return [TableNameRange(only: name)]
         }
         // Replicate unlogged account changes first, so that they are not reported as differences.
         await accounts.settle()
         _ = try await compareDefinitions([accounts.scope, .routines, .databases], checks)
-        let names = try await checks.read { session throws(SQLError) in try TableRange.names(session) }
-        return TableRange.parts(of: names, size: Self.tablesMax)
+        let names = try await checks.read { session throws(SQLError) in try TableNameRange.names(session) }
+        return TableNameRange.parts(of: names, size: Self.tablesMax)
     }
 
     /// Range checksums that are collected together, because each collection waits for all members to catch up.

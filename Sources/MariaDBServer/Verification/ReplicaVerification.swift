@@ -15,12 +15,12 @@ import Verification
 
 /// Compares the rows and definitions of a cluster's members while clients write, using ``ReplicatedChecksums``.
 @NodeLoop
-package final class ReplicaVerification: RowComparison, NodeComponent {
+package final class ReplicaVerification: VerificationBackend, NodeComponent {
     package let environment: NodeEnvironment
     let driver: DatabaseDriver
     private let permits: RebuildPermits
     package let verifier: Verifier
-    package let accounts: AccountWatch
+    package let accounts: UnloggedAccountMonitor
     private let startedAt: Date
     /// The fraction of time for which the current verification may work.
     private var share = 1.0
@@ -47,7 +47,7 @@ package final class ReplicaVerification: RowComparison, NodeComponent {
         self.driver = driver
         verifier = Verifier(jobs: environment.jobs, clock: environment.clock)
         startedAt = environment.clock.date
-        accounts = AccountWatch(environment, driver)
+        accounts = UnloggedAccountMonitor(environment, driver)
     }
 
     /// Starts a scheduled verification, or that of a suspect table, when it is due. Called periodically.
@@ -73,12 +73,12 @@ package final class ReplicaVerification: RowComparison, NodeComponent {
     }
 
     /// Called for each DDL statement that this leader captures.
-    package func defined(_ definition: LoggedDefinition) {
+    package func noteDDL(_ definition: LoggedDDLStatement) {
         if verifier.isRunning, recentDDLWords.count < Self.wordsMax {
             recentDDLWords.formUnion(Self.words(definition.text))
         }
         let dialect = SQLDialect(sqlMode: definition.sqlMode)
-        guard let found = UnrepeatableDefinition(definition.text, dialect: dialect) else { return }
+        guard let found = NondeterministicDDL(definition.text, dialect: dialect) else { return }
         let table = "\(found.schema ?? definition.schema).\(found.table)"
         suspects[table] = clock.now
         logger.notice(
@@ -189,7 +189,7 @@ package final class ReplicaVerification: RowComparison, NodeComponent {
                 return .tryLater(reason: "the database is behind")
             }
             return .checks(
-                try await control.runner.run { session throws(SQLError) in try TableCheck.read(run: run, session) })
+                try await control.runner.run { session throws(SQLError) in try ChecksumResult.read(run: run, session) })
         } catch { return .tryLater(reason: "\(error)") }
     }
 

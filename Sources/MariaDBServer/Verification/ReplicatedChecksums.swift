@@ -29,8 +29,8 @@ final class ReplicatedChecksums: NodeComponent {
 
     /// The checksums that each member computed in one run.
     struct MemberResults {
-        var own: Set<TableCheck>
-        var members: [String: Set<TableCheck>] = [:]
+        var own: Set<ChecksumResult>
+        var members: [String: Set<ChecksumResult>] = [:]
         /// The members that were offline or too far behind.
         var absent: [String] = []
 
@@ -88,7 +88,7 @@ final class ReplicatedChecksums: NodeComponent {
 
     /// Collects the checksums of a run from all members, then deletes them.
     func answers(_ run: String) async throws -> MemberResults {
-        let own = try await read { session throws(SQLError) in try TableCheck.read(run: run, session) }
+        let own = try await read { session throws(SQLError) in try ChecksumResult.read(run: run, session) }
         guard !own.isEmpty else {
             throw AgentError("somebody has deleted the checksums meanwhile; run `wolfscale verify` again")
         }

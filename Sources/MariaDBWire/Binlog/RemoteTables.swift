@@ -14,7 +14,7 @@ public struct RemoteTables: Sendable {
     /// - Returns: Whether the transaction truncates a remote table.
     public mutating func update(with events: ByteBuffer) -> Bool {
         guard let event = LoggedDDLStatement.event(in: events), let query = QueryEvent(event.bytes), query.error == 0,
-            let change = LoggedChange(events)
+            let change = CrashUnsafeChange(events)
         else { return false }
         if case .schemaDropped(let schema) = change { names = names.filter { $0.schema != schema } }
         guard case .tablesDefined(let tables) = change, let table = tables.first else { return false }

@@ -70,7 +70,7 @@ package enum ProcessMetrics {
 
 /// Reports once when all of the agent's services are ready, so that systemd units ordered after the agent find the API
 /// and the proxy listening.
-package final class Readiness: Sendable {
+package final class ServiceReadiness: Sendable {
     package enum Service: Sendable, Hashable { case node, api, proxy }
 
     private let awaited: Mutex<Set<Service>>

@@ -22,7 +22,7 @@ package enum ChildProcess {
     package static func spawn(
         _ arguments: [String], log: String, input: Descriptor? = nil, output: Descriptor? = nil,
         errors: Descriptor? = nil, isOwn: Bool = false
-    ) throws(ControlError) -> pid_t {
+    ) throws(ServerControlError) -> pid_t {
         var actions = posix_spawn_file_actions_t()
         posix_spawn_file_actions_init(&actions)
         defer { posix_spawn_file_actions_destroy(&actions) }
@@ -58,7 +58,7 @@ package enum ChildProcess {
         var pid: pid_t = 0
         let code = posix_spawn(&pid, arguments[0], &actions, &attributes, &argv, &environment)
         guard code == 0 else {
-            throw ControlError.cannotStart("\(arguments[0]): \(String(cString: strerror(code)))")
+            throw ServerControlError.cannotStart("\(arguments[0]): \(String(cString: strerror(code)))")
         }
         return pid
     }
@@ -89,7 +89,7 @@ package enum ChildProcess {
         status: Int32, text: String
     ) {
         let file = outputFile.map { Descriptor(open($0, O_WRONLY | O_CLOEXEC)) }
-        if let outputFile, file?.number == -1 { throw ControlError.commandFailed("can't write \(outputFile)") }
+        if let outputFile, file?.number == -1 { throw ServerControlError.commandFailed("can't write \(outputFile)") }
         defer { file?.close() }
         let (reader, writer) = try Descriptor.pipe()
         defer { reader.close() }
@@ -108,7 +108,7 @@ package enum ChildProcess {
     /// - Returns: Its standard output and standard error.
     @discardableResult
     package static func shell(_ command: String, key: String, within limit: Duration = .seconds(120))
-        throws(ControlError) -> String
+        throws(ServerControlError) -> String
     {
         let output = NSTemporaryDirectory() + "/wolfscale-\(UUID().uuidString)"
         defer { unlink(output) }

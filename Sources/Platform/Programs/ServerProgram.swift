@@ -57,10 +57,10 @@ package enum ServerProgram {
         return result?.status == 0 ? result?.text : nil
     }
 
-    package static func require(_ name: String) throws(ControlError) -> String {
+    package static func require(_ name: String) throws(ServerControlError) -> String {
         if let path = ServerProgram.find(name) { return path }
         let package = name == "mariadb-binlog" ? "mariadb-client" : "mariadb-server"
-        throw ControlError.cannotStart("\(name) is not installed; on Debian: apt-get install \(package)")
+        throw ServerControlError.cannotStart("\(name) is not installed; on Debian: apt-get install \(package)")
     }
 
     /// Runs a program until it exits. If it fails, the error includes its output.
@@ -69,7 +69,7 @@ package enum ServerProgram {
         if let output { try DurableFile.write("", to: output) }
         let (status, text) = try ChildProcess.capture([program] + arguments, outputFile: output)
         guard status == 0 else {
-            throw ControlError.commandFailed("\(program) failed (\(status)): \(text.suffix(600))")
+            throw ServerControlError.commandFailed("\(program) failed (\(status)): \(text.suffix(600))")
         }
         return text
     }

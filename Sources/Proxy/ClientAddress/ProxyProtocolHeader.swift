@@ -1,3 +1,4 @@
+import Channels
 import NIOCore
 
 /// The source and destination of a client's TCP connection, as the client sees them.

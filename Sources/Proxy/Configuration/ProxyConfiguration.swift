@@ -1,3 +1,4 @@
+import Channels
 import ClusterCore
 import NIOCore
 import Statements

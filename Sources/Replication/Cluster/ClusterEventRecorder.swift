@@ -12,21 +12,21 @@ package final class ClusterEventRecorder: NodeComponent {
     private nonisolated static let key = "story"
 
     package let environment: NodeEnvironment
-    private var story = ClusterStory()
+    private var story = ClusterTimeline()
     /// The last primary, when it was last seen writable, and why it stopped. A silent member counts as lost.
-    private var lastPrimary: (number: NodeNumber, until: ClusterCore.Instant, end: ClusterStory.Cause)?
+    private var lastPrimary: (number: NodeNumber, until: ClusterCore.Instant, end: ClusterTimeline.LeaderChangeCause)?
 
     /// The era of Raft terms in which the last primary took writes.
     private var lastPrimaryEra: UInt64 = 0
     private var troubledSince: [NodeNumber: ClusterCore.Instant] = [:]
-    private var news: [NodeNumber: MemberNews] = [:]
+    private var news: [NodeNumber: MemberChangeDetector] = [:]
     private var changedAt: ClusterCore.Instant
 
     package init(_ environment: NodeEnvironment) {
         self.environment = environment
         changedAt = environment.clock.now
         do {
-            story = try history.store.load(ClusterStory.self, Self.key) ?? ClusterStory()
+            story = try history.store.load(ClusterTimeline.self, Self.key) ?? ClusterTimeline()
         } catch { logger.warning("cannot read the cluster's timeline", metadata: ["error": "\(error)"]) }
     }
 
@@ -34,7 +34,7 @@ package final class ClusterEventRecorder: NodeComponent {
     package func observe(_ report: PeerReport, of member: NodeNumber, at now: ClusterCore.Instant) {
         observe(report.database, of: member, at: now)
         guard let id = cluster.membership[member]?.id else { return }
-        for (kind, text) in news[member, default: MemberNews()].take(report, of: id) {
+        for (kind, text) in news[member, default: MemberChangeDetector()].take(report, of: id) {
             // The member that makes the backups records its own failures.
             if kind != .backup || member != identity.number { history.record(kind.rawValue, text) }
         }
@@ -45,7 +45,8 @@ package final class ClusterEventRecorder: NodeComponent {
         // A primary with a full disk reports that it is writable, but its commits are blocked.
         case .primary where lastPrimary?.number == member && isDiskFull(at: member): lastPrimary?.end = .fullDisk
         case .primary: (lastPrimary, lastPrimaryEra) = ((member, now, .lostMember), cluster.term.era)
-        case .draining where lastPrimary?.number != member || lastPrimary?.end != .handover: lastPrimary = (member, now, .handover)
+        case .draining where lastPrimary?.number != member || lastPrimary?.end != .handover:
+            lastPrimary = (member, now, .handover)
         default: if lastPrimary?.number == member, lastPrimary?.end == .lostMember { lastPrimary?.end = .lostDatabase }
         }
     }
@@ -56,19 +57,19 @@ package final class ClusterEventRecorder: NodeComponent {
     }
 
     /// On the leader, records which members have gone offline, returned, or become unhealthy.
-    package func lookAtMembers() {
+    package func checkMembers() {
         let now = clock.now
         if let own = cluster.report(of: identity.number) { observe(own, of: identity.number, at: now) }
         // A leader that was itself stalled would take all members for offline.
         guard cluster.isQuorumReachable else { return troubledSince = [:] }
         let contacts = cluster.others.compactMap { member in
             cluster.lastHeard[member.number].map {
-                ClusterStory.Contact(
+                ClusterTimeline.MemberLiveness(
                     member: member.id, silence: now.duration(since: $0),
                     reason: peers.linkState(of: member.number)?.lastFailure)
             }
         }
-        record(story.look(at: contacts, nowMs: nowMs))
+        record(story.observe(contacts, nowMs: nowMs))
         for member in cluster.membership.members {
             guard let report = cluster.report(of: member.number) else { continue }
             let since = troubledSince[member.number] ?? now
@@ -79,8 +80,8 @@ package final class ClusterEventRecorder: NodeComponent {
                 || report.condition?.reason.hasPrefix(MemberCondition.starting) == true
             if isStarting, now.duration(since: since) < .seconds(30) { continue }
             let trouble = report.condition.map { (String($0.reason.prefix(300)), now.duration(since: since)) }
-            let isGrave = [.diverged, .rebuilding].contains(report.database)
-            record(story.look(at: member.id, trouble: trouble, isGrave: isGrave, nowMs: nowMs))
+            let isSevere = [.diverged, .rebuilding].contains(report.database)
+            record(story.observe(member.id, trouble: trouble, isSevere: isSevere, nowMs: nowMs))
         }
     }
 
@@ -88,17 +89,17 @@ package final class ClusterEventRecorder: NodeComponent {
     /// second in ten.
     package func fill(_ report: inout PeerReport) {
         guard clock.now.duration(since: changedAt).components.seconds % 10 == 0 else { return }
-        report.story = story.lines.filter { !$0.kind.isAboutTrouble }
-        report.troubles = story.lines.filter(\.kind.isAboutTrouble)
+        report.story = story.lines.filter { !$0.kind.concernsHealth }
+        report.troubles = story.lines.filter(\.kind.concernsHealth)
     }
 
-    package func merge(_ lines: [ClusterStory.Line]) { record(story.add(lines)) }
+    package func merge(_ lines: [ClusterTimeline.TimelineEntry]) { record(story.add(lines)) }
 
     /// Records that this member's database has become the primary.
     package func leads() {
         let now = clock.now
         record(
-            story.leads(
+            story.recordLeader(
                 identity.nodeID, after: lastPrimary.flatMap { cluster.membership[$0.number]?.id },
                 cluster.term.era > lastPrimaryEra ? .lostSite : lastPrimary?.end ?? .lostMember,
                 waited: lastPrimary.map { now.duration(since: $0.until) }, nowMs: nowMs))
@@ -107,7 +108,7 @@ package final class ClusterEventRecorder: NodeComponent {
 
     private var nowMs: Int64 { Int64(clock.date.timeIntervalSince1970 * 1_000) }
 
-    private func record(_ lines: [ClusterStory.Line]) {
+    private func record(_ lines: [ClusterTimeline.TimelineEntry]) {
         guard !lines.isEmpty else { return }
         changedAt = clock.now
         for line in lines {
@@ -122,7 +123,7 @@ package final class ClusterEventRecorder: NodeComponent {
 }
 
 /// Finds the changes in one member's reports that belong in every member's history.
-struct MemberNews {
+struct MemberChangeDetector {
     enum Kind: String { case upgrade, backup, orphans }
 
     private var agent: String?

@@ -16,7 +16,7 @@ package final class EventHistory {
     private let queue = DispatchQueue(label: "history")
     private var pending = 0
     /// The newest events, oldest first.
-    package private(set) var recent: [Event] = []
+    package private(set) var recent: [HistoryEvent] = []
 
     private static let recentMax = 50
     /// The limit of queued writes. While the disk is stalled, further writes are dropped.
@@ -39,7 +39,7 @@ package final class EventHistory {
     }
 
     package func record(_ kind: String, _ reason: String, at time: Date? = nil) {
-        let event = Event(
+        let event = HistoryEvent(
             time: time ?? clock.date, kind: kind, reason: reason, term: position().term, lsn: position().lsn)
         recent = recent.suffix(Self.recentMax - 1) + [event]
         later { try $0.record(event) }
@@ -50,7 +50,7 @@ package final class EventHistory {
         guard pending < Self.pendingMax else { return }
         pending += 1
         queue.async { [self] in
-            do { try write(store) } catch { warnOfDisk(error) }
+            do { try write(store) } catch { logWriteFailure(error) }
             NodeLoop.enqueue { self.pending -= 1 }
         }
     }
@@ -62,18 +62,18 @@ package final class EventHistory {
     package func flush() { queue.sync {} }
 
     /// Reads the latest stored events, oldest first.
-    package nonisolated func events(last count: Int) async -> [Event] {
+    package nonisolated func events(last count: Int) async -> [HistoryEvent] {
         await withCheckedContinuation { answer in queue.async { answer.resume(returning: self.read(last: count)) } }
     }
 
-    private nonisolated func read(last count: Int) -> [Event] {
+    private nonisolated func read(last count: Int) -> [HistoryEvent] {
         do { return try store.events(last: count) } catch {
             logger.warning("cannot read the event history", metadata: ["error": "\(error)"])
             return []
         }
     }
 
-    package nonisolated func warnOfDisk(_ error: any Error) {
+    package nonisolated func logWriteFailure(_ error: any Error) {
         logger.warning(
             "the agent cannot save its state in \(store.path): free some space there, or check the disk",
             metadata: ["error": "\(error)"])

@@ -21,8 +21,9 @@ package struct MemberClient {
     }
 
     /// Asks members to admit this node until one of them accepts or refuses.
-    package func join(_ applicant: PeerRequest.Applicant, through addresses: [String], clock: any NodeClock) async throws
-        -> PeerAnswer.Welcomed
+    package func join(_ applicant: PeerRequest.JoinRequest, through addresses: [String], clock: any NodeClock)
+        async throws
+        -> PeerAnswer.JoinAcceptance
     {
         var lastAnswer = clock.now
         var candidates = addresses

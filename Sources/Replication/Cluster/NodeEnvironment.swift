@@ -21,7 +21,7 @@ package final class NodeEnvironment {
     package let peers: PeerMessenger
     package let history: EventHistory
     package let jobs: JobRunner
-    package let logDisk: DiskWatch
+    package let logDisk: DiskStallMonitor
 
     package init(
         configuration: Configuration, identity: MemberIdentity, replica: ReplicatedLog, store: StateStore,
@@ -33,10 +33,12 @@ package final class NodeEnvironment {
         self.clock = clock
         self.threads = threads
         cluster = ClusterView(replica, clock: clock, threads: threads)
-        history = EventHistory(store, clock: clock, logger: logger) { [cluster] in LogPosition(lsn: cluster.committed, term: cluster.term) }
+        history = EventHistory(store, clock: clock, logger: logger) { [cluster] in
+            LogPosition(lsn: cluster.committed, term: cluster.term)
+        }
         peers = PeerMessenger(cluster, transport: transport, history: history, logger: logger)
         jobs = JobRunner(clock: clock, logger: logger)
-        logDisk = DiskWatch(
+        logDisk = DiskStallMonitor(
             directory: configuration.node.dataDirectory + "/wal", limit: configuration.stallLimit, logger: logger)
     }
 }

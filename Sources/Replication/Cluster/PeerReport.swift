@@ -26,7 +26,7 @@ package struct PeerReport: Codable, Sendable {
     /// How old the oldest transaction is that the database has not applied; nil when that is not known.
     package var lagSeconds: Double?
     /// Why the sender's database cannot be proven to match the log.
-    package var doubt: Doubt?
+    package var doubt: IntegrityDoubt?
     /// The entry at which the cluster last continued with a database that was in doubt. Older databases need a copy.
     package var trustedAt: LSN?
     /// The tables and files that the sender's database cannot read.
@@ -65,7 +65,7 @@ package struct PeerReport: Codable, Sendable {
     /// Sent by the leader: the disabled scheduled events, as `schema.name`.
     package var disabledEvents: [String]?
     /// Sent by a bridge's primary site: the state of its event scheduler.
-    package var siteEvents: SiteEvents?
+    package var siteEvents: SiteEventSchedulerState?
     /// The term of the sender's last log entry.
     package var lastTerm: Term?
     /// The first LSN after the latest forced recovery, in the sender's log.
@@ -93,13 +93,13 @@ package struct PeerReport: Codable, Sendable {
     /// For each member whose key was stolen, the time before which its certificates are revoked.
     package var renewedKeys: [String: Date]?
     /// The recent entries of the cluster's timeline.
-    package var story: [ClusterStory.Line]?
+    package var story: [ClusterTimeline.TimelineEntry]?
     /// The sender's `cluster.site_takeover`. Nil in releases without standby messages.
     package var siteTakeover: Bool?
     /// How many seconds a standby member's log is behind the leader's commits.
     package var logAgeSeconds: Double?
     /// The timeline entries about unhealthy members, sent separately because older releases cannot decode them.
-    package var troubles: [ClusterStory.Line]?
+    package var troubles: [ClusterTimeline.TimelineEntry]?
     /// The path of the sender's unresolved export of orphan transactions.
     package var orphans: String?
     /// The id of the drain that the leader announces before a planned move.

@@ -1,15 +1,15 @@
-import MariaDBClient
 import APIModel
 import ClusterCore
 import DataTransfer
 import Foundation
+import MariaDBClient
 import NIOCore
 import ReplicatedLog
 
 /// A request from one node to another. JSON on the wire.
 package enum PeerRequest: Codable, Sendable {
     /// Asks to join the cluster. Repeating the request returns the same answer.
-    case join(Applicant)
+    case join(JoinRequest)
     /// Updates the sender's addresses or Galera identity in the membership.
     case readdress(Member)
     /// Exchanges a join token for a node's first certificate, at the member that issued the token.
@@ -30,7 +30,7 @@ package enum PeerRequest: Codable, Sendable {
     /// Locates the proxy session that a `KILL` refers to.
     case session(id: String, KillTargetQuery)
     /// A step in the comparison of two Galera sites.
-    case site(id: String, SiteRequest)
+    case site(id: String, SiteComparisonRequest)
 
     /// Forwards a forced recovery to a member whose log is more up to date.
     case recover(id: String, RecoveryRequest)
@@ -49,7 +49,7 @@ package enum PeerRequest: Codable, Sendable {
         }
     }
 
-    package struct Applicant: Codable, Sendable {
+    package struct JoinRequest: Codable, Sendable {
         package var id: String
         /// The node's final role. A voter joins as a learner and is promoted later.
         package var role: Role
@@ -80,7 +80,7 @@ package enum PeerRequest: Codable, Sendable {
 }
 
 package enum PeerAnswer: Codable, Sendable {
-    case welcome(Welcomed)
+    case welcome(JoinAcceptance)
     case done
     /// Redirects the request to the leader.
     case askLeader(address: String)
@@ -89,7 +89,7 @@ package enum PeerAnswer: Codable, Sendable {
     case refused(reason: String)
     case certificate(Issued)
     case baseline(Baseline, asOf: Term)
-    case checks([TableCheck])
+    case checks([ChecksumResult])
     case accounts([AccountRow])
     case session(SessionLocation?)
     case recovery(RecoveryPlan)
@@ -106,7 +106,7 @@ package enum PeerAnswer: Codable, Sendable {
         }
     }
 
-    package struct Welcomed: Codable, Sendable {
+    package struct JoinAcceptance: Codable, Sendable {
         package var clusterName: String
         package var clusterID: String
         package var clusterSecret: [UInt8]
@@ -129,7 +129,7 @@ extension ByteBuffer {
 }
 
 /// A request from the primary site to a standby site while their rows and schemas are compared.
-package enum SiteRequest: Codable, Sendable {
+package enum SiteComparisonRequest: Codable, Sendable {
     /// Pauses the standby site's applier.
     case hold
     /// Applies the log through this entry, whose transaction is `gtid`, takes a snapshot, and resumes applying.
@@ -146,7 +146,6 @@ package enum SiteRequest: Codable, Sendable {
     /// The accounts that a reload of the site has kept.
     case keptAccounts
 }
-
 
 /// A request to the leader from a member that has orphan transactions. JSON on the wire.
 package enum OrphanTransfer: Codable, Sendable {
@@ -175,7 +174,6 @@ package struct OrphanChunk: Codable, Sendable {
         self.isDryRun = isDryRun
     }
 }
-
 
 /// One row of `mysql.global_priv`. A member whose own database cannot be asked gets them from the leader.
 package struct AccountRow: Codable, Sendable {

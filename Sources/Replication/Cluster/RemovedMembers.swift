@@ -51,7 +51,7 @@ package final class RemovedMembers {
     }
 
     /// Records the members that a newly committed membership has removed.
-    package func committed(_ membership: Membership, now: Date = Date()) {
+    package func committed(_ membership: Membership, now: Date) {
         let members = Set(membership.members.map(\.id))
         guard members != list.members else { return }
         for id in list.members.subtracting(members) { list.removed[id] = now }

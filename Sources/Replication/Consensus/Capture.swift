@@ -7,7 +7,7 @@ import Probes
 /// log *before* the server commits it, and acknowledges it when its LSN is committed. ``CommitGate`` decides both. (I1)
 @NodeLoop
 package final class Capture: TransactionSource {
-    package let intake: LogIntake
+    package let intake: BinlogIntake
     /// Reports a lost connection or a broken guarantee to the database's reconciler.
     package var onEvent: (@NodeLoop (DatabaseEvent) -> Void)?
     /// Makes durable what the server has written for DDL statements. It runs before such a statement is proposed, so at
@@ -19,7 +19,7 @@ package final class Capture: TransactionSource {
     package private(set) var arrivals: UInt64 = 0
 
     package init(consensus: Consensus, batchEntriesMax: Int) {
-        intake = LogIntake(consensus, holdsCommits: true, batchEntriesMax: batchEntriesMax)
+        intake = BinlogIntake(consensus, holdsCommits: true, batchEntriesMax: batchEntriesMax)
         intake.onTransactions = { [weak self] in try self?.captured($0) }
         // Leadership may have ended. Waiting commits stay unacknowledged, and the reconciler fences the server.
         intake.onEnd = { [weak self] in

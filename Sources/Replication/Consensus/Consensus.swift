@@ -11,7 +11,7 @@ import WANLink
 /// The capture that feeds the log while this node leads.
 @NodeLoop
 package protocol TransactionSource: AnyObject, Sendable {
-    var intake: LogIntake { get }
+    var intake: BinlogIntake { get }
     /// More of the log is on this node's disk, so backpressure may end.
     func logSynced()
     /// Stops capturing, and forgets the commits that wait for an ACK.
@@ -26,7 +26,7 @@ package final class Consensus: NodeComponent {
     package let relay: Relay
     package weak var source: (any TransactionSource)?
     package private(set) lazy var members = MembershipAdministration(self)
-    package internal(set) var feeds: [NodeNumber: PeerFeed] = [:]
+    package internal(set) var feeds: [NodeNumber: PeerSendState] = [:]
 
     let replica: ReplicatedLog
     let network: any PeerTransport

@@ -1,6 +1,6 @@
+import APIModel
 import ClusterCore
 import Logging
-import APIModel
 import Platform
 import ReplicatedLog
 
@@ -38,7 +38,7 @@ package final class MembershipAdministration: NodeComponent {
         } catch { return .tryLater(reason: "\(error)") }
     }
 
-    private func admit(_ applicant: PeerRequest.Applicant) async throws -> PeerAnswer {
+    private func admit(_ applicant: PeerRequest.JoinRequest) async throws -> PeerAnswer {
         let membership = cluster.membership
         if !applicant.clusterName.isEmpty && applicant.clusterName != identity.clusterName {
             return .refused(
@@ -94,8 +94,8 @@ package final class MembershipAdministration: NodeComponent {
         return isTooLong ? "node.id, node.site and the addresses must be at most 255 bytes long" : nil
     }
 
-    private func welcome(_ number: NodeNumber) -> PeerAnswer.Welcomed {
-        PeerAnswer.Welcomed(
+    private func welcome(_ number: NodeNumber) -> PeerAnswer.JoinAcceptance {
+        PeerAnswer.JoinAcceptance(
             clusterName: identity.clusterName, clusterID: identity.clusterID, clusterSecret: identity.clusterSecret,
             number: number,
             membership: cluster.membership, position: cluster.membershipRecords.last?.position,
@@ -194,7 +194,7 @@ extension Membership {
     }
 
     /// Why a bridge cannot admit a node: its Galera cluster or GTID domain is already in use. Nil if it can.
-    func galeraObstacle(to applicant: PeerRequest.Applicant) -> String? {
+    func galeraObstacle(to applicant: PeerRequest.JoinRequest) -> String? {
         guard let galera = applicant.galera else { return nil }
         for member in members {
             guard let other = member.galera else { continue }

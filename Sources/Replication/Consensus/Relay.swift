@@ -58,7 +58,8 @@ package final class Relay: NodeComponent {
 
     private func open(_ session: BinlogReplicaSession, at position: GTIDPosition) {
         let feed = RelayFeed(
-            session: session, log: cluster.log, threads: threads, position: position, skipped: skipped, batcher: batcher, clock: clock
+            session: session, log: cluster.log, threads: threads, position: position, skipped: skipped,
+            batcher: batcher, clock: clock
         ) { [weak self] error in
             self?.failed(session, error)
         }
@@ -92,7 +93,7 @@ package final class SkippedTables {
 
     /// Removes the events of skipped tables from a transaction; nil if it needs no change.
     func adapted(_ events: ByteBuffer) -> ByteBuffer? {
-        if !emptied.isEmpty, case .tablesDefined(let defined)? = LoggedChange(events) { emptied.subtract(defined) }
+        if !emptied.isEmpty, case .tablesDefined(let defined)? = CrashUnsafeChange(events) { emptied.subtract(defined) }
         if remote.update(with: events) { return FollowerEventFilter.noOp(replacing: events) }
         return FollowerEventFilter.filter(events, without: remote.names.isEmpty ? emptied : emptied.union(remote.names))
     }

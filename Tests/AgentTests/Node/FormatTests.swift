@@ -15,17 +15,17 @@ import Testing
     @Test func copies() throws {
         try Recorded.check(CopyRequest.self, json: #"{"through": 40, "bytesPerSecondMax": 1000}"#)
         try Recorded.check(CopyRequest.self, json: #"{"through": 40}"#)
-        try Recorded.check(CopyBeginning.self, json: #"{"dataBytes": 4096, "version": "10.11.19-MariaDB"}"#)
+        try Recorded.check(CopyHeader.self, json: #"{"dataBytes": 4096, "version": "10.11.19-MariaDB"}"#)
         try Recorded.check(
-            CopyEnd.self, json: #"{"wasPrimary": true, "withoutData": ["shop/v"], "tables": "10.11.19"}"#)
-        try Recorded.check(CopyEnd.self, json: #"{"wasPrimary": false}"#)
+            CopyTrailer.self, json: #"{"wasPrimary": true, "withoutData": ["shop/v"], "tables": "10.11.19"}"#)
+        try Recorded.check(CopyTrailer.self, json: #"{"wasPrimary": false}"#)
         try check(.failed(reason: "no"), "05 00000002 6e6f") { $1.writeBytes(try CopyCodec.encode($0)) }
         try check(.request(CopyRequest(through: LSN(9))), "01 0000000d 7b227468726f756768223a397d")
         try check(
-            .begin(CopyBeginning(dataBytes: 9, version: "")),
+            .begin(CopyHeader(dataBytes: 9, version: "")),
             "02 0000001c 7b22646174614279746573223a392c2276657273696f6e223a22227d")
         try check(.data([UInt8](repeating: 0x61, count: 40)), "03 00000011 28b52ffd202845000010616101001f8005")
-        try check(.end(CopyEnd(wasPrimary: true)), "04 00000013 7b227761735072696d617279223a747275657d")
+        try check(.end(CopyTrailer(wasPrimary: true)), "04 00000013 7b227761735072696d617279223a747275657d")
     }
 
     private func check(
@@ -46,20 +46,22 @@ import Testing
                 "finishedAt": 803217900, "dataBytes": 4096, "storedBytes": 1024, "parts": 1, "version": "10.11.19", "node": "db1"}
                 """)
         #expect(
-            LogPiece(era: 1, first: LSN(2), last: LSN(30)).name == "log/1-00000000000000000002-00000000000000000030")
+            ArchivedLogPiece(era: 1, first: LSN(2), last: LSN(30)).name
+                == "log/1-00000000000000000002-00000000000000000030")
         let folder = FileManager.default.temporaryDirectory.path + "/wolfscale-store-\(UUID().uuidString)"
         try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
         defer { try? FileManager.default.removeItem(atPath: folder) }
-        let files = FolderStore(folder)
+        let files = FolderBackupStore(folder)
         func open(_ object: ByteBuffer, secret: String?) throws -> [UInt8] {
             try files.put("log/x", Array(object.readableBytesView))
-            return try SealedStore(store: files, keys: secret.map { [MasterKey(secret: $0)] } ?? []).get("log/x")
+            return try EncryptingBackupStore(store: files, keys: secret.map { [MasterKey(secret: $0)] } ?? []).get(
+                "log/x")
         }
         try Recorded.check(
             [1, 2, 3],
             "57534241434b5550 01 00 945cab8d58d04c87d61029879a5b3bdd787d751772cbd3c30c39ad98134407bb 010203",
             write: {
-                try SealedStore(store: files, keys: []).put("log/x", $0)
+                try EncryptingBackupStore(store: files, keys: []).put("log/x", $0)
                 $1.writeBytes(try files.get("log/x"))
             }, read: { try open($0, secret: nil) })
         try Recorded.check(
@@ -81,6 +83,6 @@ import Testing
                 "hasClosedSource": true, "failure": "no", "source": {"host": "old", "port": 3306, "user": "root", "usesTLS": true,
                 "scope": {"databases": ["shop"]}, "sealedPassword": "x"}}
                 """)
-        #expect(try SealedText.open("AAECAwQFBgcICQoLHFQw7V7sYU+we8Ne2+Bvi7RTFSoxCQ==", key: [1, 255]) == "secret")
+        #expect(try EncryptedText.open("AAECAwQFBgcICQoLHFQw7V7sYU+we8Ne2+Bvi7RTFSoxCQ==", key: [1, 255]) == "secret")
     }
 }

@@ -8,6 +8,7 @@ import NIOCore
 import ReplicatedLog
 import Testing
 
+@testable import AccessControl
 @testable import Agent
 @testable import MariaDBServer
 @testable import Orphans

@@ -103,9 +103,9 @@ import Testing
         #expect(cluster[1].term == Term(1))
     }
 
-    enum Doubt: CaseIterable { case noArbiter, arbiterLost, survivor, justStarted, farBehind, minority }
+    enum Uncertainty: CaseIterable { case noArbiter, arbiterLost, survivor, justStarted, farBehind, minority }
 
-    @Test(arguments: Doubt.allCases) func inDoubtAPersonDecides(_ doubt: Doubt) throws {
+    @Test(arguments: Uncertainty.allCases) func inDoubtAPersonDecides(_ doubt: Uncertainty) throws {
         var cluster = sites(arbiter: doubt != .noArbiter)
         var lost = east
         switch doubt {

@@ -1,3 +1,4 @@
+import Channels
 import LabSupport
 import Proxy
 import Testing

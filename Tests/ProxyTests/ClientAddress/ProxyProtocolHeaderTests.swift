@@ -1,3 +1,4 @@
+import Channels
 import ClusterCore
 import LabSupport
 import NIOCore

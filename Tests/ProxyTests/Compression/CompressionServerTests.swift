@@ -1,3 +1,4 @@
+import Channels
 import ClusterCore
 import Foundation
 import LabSupport

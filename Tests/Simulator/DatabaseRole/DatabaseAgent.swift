@@ -23,7 +23,7 @@ final class DatabaseAgent {
     /// Whether the database may lack changes of transactions that its binlog names.
     var mayLackChanges = true
     /// What the last inspection found.
-    var doubt = Doubt.unusable
+    var doubt = IntegrityDoubt.unusable
     var isTrusted = false
     /// Since when the database has been writable though its agent does not lead its term.
     var servesInVainSince: UInt64?

@@ -112,7 +112,7 @@ extension DatabaseWorld: BackendModel {
 
     private var failuresPercent: UInt64 { simulation.isHealing ? 0 : 3 }
 
-    private func start(_ index: Int) -> StartOutcome {
+    private func start(_ index: Int) -> ServerStartOutcome {
         let agent = agents[index]
         if agent.database.isRunning {
             if agent.database.isPrimary { counts.adoptedPrimaries += 1 }

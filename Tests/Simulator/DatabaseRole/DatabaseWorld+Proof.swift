@@ -9,7 +9,7 @@ extension DatabaseWorld {
         agent.database.isFollowing = false
         let wanted = content(agent.database.binlog)
         var content = content(agent.database.binlog.filter { !agent.database.undone.contains($0) })
-        var changes = LostChanges()
+        var changes = CrashRepairPlanner()
         var inDoubt: [GTID: Int] = [:]
         let sequences = content.sequences
         for id in agent.database.binlog.dropFirst(agent.proven) {

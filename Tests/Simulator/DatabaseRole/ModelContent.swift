@@ -22,7 +22,7 @@ enum ModelStatement: Hashable {
     static func branch(_ number: Int) -> String { "X'\(number)',X'',1" }
 
     /// - Parameter sequences: those that the server has.
-    func change(sequences: Set<TableName>) -> LoggedChange? {
+    func change(sequences: Set<TableName>) -> CrashUnsafeChange? {
         switch self {
         case .insert: nil
         case .changeAccount: .account
@@ -136,10 +136,10 @@ struct ModelContent: Equatable {
 
     var sequences: Set<TableName> { makers[.sequence] == nil ? [] : [ModelStatement.sequence] }
 
-    func look(for changes: LostChanges) -> LostChanges.Found {
+    func look(for changes: CrashRepairPlanner) -> CrashRepairPlanner.ObservedServerState {
         let numbers = 0..<2
         let tables = numbers.filter { makers[.table($0)] != nil }.map(ModelStatement.table)
-        return LostChanges.Found(
+        return CrashRepairPlanner.ObservedServerState(
             preparedBranches: Set(numbers.filter { makers[.branch($0)] != nil }.map(ModelStatement.branch)),
             tables: Set(tables).intersection(changes.filledTables))
     }

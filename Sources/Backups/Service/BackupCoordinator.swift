@@ -1,0 +1,119 @@
+import APIModel
+import ClusterCore
+import Config
+import Foundation
+import Platform
+import Reconciler
+import ReplicatedLog
+import Replication
+
+/// Assigns the backups to one member, and carries `backup now` requests and the backup status between members.
+@NodeLoop
+package final class BackupCoordinator: NodeComponent {
+    package let environment: NodeEnvironment
+    /// This member's backup service; nil without a database or a backup destination.
+    package weak var own: BackupService?
+    /// The member to which this node has assigned the backups; nil unless this node leads.
+    private var chosen: NodeNumber?
+    private var assigneeSeenAt: ClusterCore.Instant
+    /// A pending `backup now` request. It lasts until the newest backup is no longer `after`.
+    private var request: (id: Int64, after: String?)?
+
+    /// How long the assigned member may be unfit or offline before another one takes the backups.
+    private static let reassignmentDelay = Duration.seconds(60)
+    private static let statusTimeout = Duration.seconds(5)
+
+    package init(_ environment: NodeEnvironment) {
+        self.environment = environment
+        assigneeSeenAt = environment.clock.now
+    }
+
+    /// The member to which the leader has assigned the backups; nil if unknown.
+    private var assignee: NodeNumber? {
+        guard let leader = cluster.leader else { return nil }
+        return leader == identity.number ? chosen : cluster.recentReport(of: leader)?.backupKeeper
+    }
+
+    var isAssignedHere: Bool { assignee == identity.number && !cluster.isStopping }
+
+    /// The backup status that the assigned member reports.
+    package var status: BackupStatus? { own?.report ?? assignee.flatMap { cluster.recentReport(of: $0)?.backup } }
+
+    /// The last reported backup status. Its restorable interval stays valid while the assigned member is offline.
+    package private(set) var lastKnown: BackupStatus?
+
+    /// The ids of the pending `backup now` requests of all members.
+    var requests: Set<Int64> {
+        let others = cluster.reports.keys.map { cluster.recentReport(of: $0)?.backupAskedMs }
+        return Set((others + [request?.id]).compactMap(\.self))
+    }
+
+    package func fill(_ report: inout PeerReport) {
+        (report.canMakeBackups, report.backup) = (own?.database.isFitForBackup ?? false, own?.report)
+        report.backupKeys = own?.keys.ownIDs
+        (report.backupKeeper, report.backupAskedMs) = (chosen, request?.id)
+    }
+
+    package func runPeriodicTasks() {
+        own?.reconcile()
+        lastKnown = status ?? lastKnown
+        lastKnown?.copyingMB = nil
+        lastKnown?.waiting = nil
+        if let newest = status?.lastCopy, newest != request?.after { request = nil }
+        guard cluster.isLeader else { return chosen = nil }
+        var candidates = cluster.reports.keys.compactMap { number -> BackupAssignment.Candidate? in
+            guard let report = cluster.recentReport(of: number), report.canMakeBackups == true else { return nil }
+            return .init(number: number, isPrimary: report.database == .primary, hasKey: hasKey(report.backupKeys))
+        }
+        if own?.database.isFitForBackup == true {
+            candidates.append(.init(number: identity.number, isPrimary: true, hasKey: hasKey(own?.keys.ownIDs)))
+        }
+        // A new leader keeps the member that is already taking backups.
+        let current = chosen ?? cluster.reports.keys.first { cluster.recentReport(of: $0)?.backup != nil }
+        if current == nil || candidates.contains(where: { $0.number == current }) { assigneeSeenAt = clock.now }
+        let isLost = clock.now - assigneeSeenAt > Self.reassignmentDelay
+        chosen = BackupAssignment.choose(candidates, current: isLost ? nil : current)
+    }
+
+    private func hasKey(_ ids: [String]?) -> Bool { lastKnown?.key.flatMap { ids?.contains($0) } ?? true }
+
+    /// Requests a backup. The request travels in this node's reports, so it survives a change of the assigned member.
+    package func ask() async throws(AdministrationError) -> BackupStatus {
+        guard configuration.backup.destination != nil else {
+            throw .refused(reason: "there is no backup.destination in this node's configuration")
+        }
+        // During a reassignment, there is no backup status until the new member has reported.
+        _ = try? await clock.wait(upTo: Self.statusTimeout) { status != nil }
+        guard assignee != nil, let status else {
+            throw .unavailable(reason: "no member can make a backup now; see `wolfscale members`", retryAfterSeconds: 5)
+        }
+        // A backup in progress satisfies the request, because the archived log extends it to the present.
+        guard status.copyingMB == nil else { return status }
+        request = (Int64(clock.date.timeIntervalSince1970 * 1_000), status.lastCopy)
+        peers.sendReport()
+        return status
+    }
+}
+
+/// The leader's rule for choosing the one member that takes backups. It keeps the current member where possible.
+enum BackupAssignment {
+    struct Candidate: Sendable, Equatable {
+        var number: NodeNumber
+        /// Followers are preferred, because backing up the primary slows its clients down.
+        var isPrimary: Bool
+        /// Whether the member has the key that the destination uses.
+        var hasKey = true
+    }
+
+    /// - Parameter candidates: The members that have a backup destination and a healthy database.
+    /// - Parameter current: The assigned member; nil if it has not been a candidate for too long.
+    static func choose(_ candidates: [Candidate], current: NodeNumber?) -> NodeNumber? {
+        // A backup may take hours, so a brief outage of its member does not cancel it.
+        if let current, !candidates.contains(where: { $0.number == current }) { return current }
+        let able = candidates.contains(where: \.hasKey) ? candidates.filter(\.hasKey) : candidates
+        let followers = able.filter { !$0.isPrimary }
+        let best = followers.isEmpty ? able : followers
+        if let current, best.contains(where: { $0.number == current }) { return current }
+        return best.map(\.number).min()
+    }
+}

@@ -1,0 +1,178 @@
+import ClusterCore
+import Config
+import Logging
+import MariaDBClient
+import Platform
+import Probes
+import ReplicatedLog
+import Replication
+
+/// The Galera cluster that a reload writes to: its current identity, and the steps that must reach all its nodes.
+@NodeLoop
+struct SiteReloadTarget {
+    private let bridge: BridgeDriver
+    /// The node through which the copy is written.
+    let endpoint: SiteEndpoint
+    /// All nodes of the cluster, starting with ``endpoint``.
+    private let endpoints: [SiteEndpoint]
+    private let stateID: String
+    let domain: UInt32
+
+    /// Whether the cluster's UUID differs from the one in the membership.
+    var isNew: Bool { bridge.site.galeraIdentity.map { $0.stateID != stateID } ?? false }
+    var login: SQLConfiguration { endpoint.login }
+    var nodes: [SQLConfiguration] { endpoints.map { $0.login } }
+
+    /// Probes the site's cluster, which may have been bootstrapped again. All nodes must answer, because Galera does
+    /// not replicate every part of a reload.
+    static func find(_ configuration: Configuration, _ bridge: BridgeDriver) async throws
+        -> SiteReloadTarget
+    {
+        var seen: [(endpoint: SiteEndpoint, observation: GaleraObservation)] = []
+        for endpoint in bridge.site.endpoints {
+            do {
+                let observation = try await endpoint.observe(inSync: false)
+                if EndpointAssessment(observation, expected: nil).verdict != .nonPrimary {
+                    seen.append((endpoint, observation))
+                }
+            } catch {
+                bridge.logger.debug("\(endpoint.name) does not answer", metadata: ["error": "\(error)"])
+            }
+        }
+        let usable = seen.filter {
+            EndpointAssessment($0.observation, expected: nil).verdict.isSynced
+        }
+        guard let best = usable.max(by: { $0.endpoint.weight < $1.endpoint.weight }) else {
+            throw ServerControlError.wrongState("no Galera node of this site is healthy")
+        }
+        let members = seen.filter { $0.observation.stateID == best.observation.stateID }
+        guard members.count == seen.count else {
+            throw ServerControlError.wrongState("the nodes in [[galera.endpoint]] belong to different clusters")
+        }
+        let size = best.observation.members?.count { !$0.isArbitrator } ?? best.observation.clusterSize
+        guard members.count >= size, members.count == usable.count else {
+            throw ServerControlError.wrongState(
+                "the cluster has \(size) nodes, and \(usable.count) are ready. All are needed")
+        }
+        if let known = bridge.site.galeraIdentity, known.domain != best.observation.domain {
+            throw ServerControlError.wrongState(
+                "wsrep_gtid_domain_id was \(known.domain) at this site, and is \(best.observation.domain) now; set it as it was"
+            )
+        }
+        return SiteReloadTarget(
+            bridge: bridge, endpoint: best.endpoint,
+            endpoints: [best.endpoint] + members.map(\.endpoint).filter { $0 !== best.endpoint },
+            stateID: best.observation.stateID, domain: best.observation.domain)
+    }
+
+    /// What a cluster with a new UUID holds in its own GTID domain, compared with the log.
+    enum HistoryMatch {
+        /// The cluster's binlogs continue where the log ends, so its later writes can be shipped or exported as usual.
+        case continuesLog
+        /// The cluster's binlogs hold no writes of its own.
+        case empty
+        /// The cluster has writes whose GTIDs may belong to other transactions in the log.
+        case unrelated
+    }
+
+    func history(after logged: GTIDPosition) async throws -> HistoryMatch {
+        var result = HistoryMatch.empty
+        for endpoint in endpoints {
+            let seen = try await endpoint.observe(inSync: true)
+            let own = seen.binlogState.position[domain]?.sequence ?? 0
+            let start = seen.binlogStart?[domain]?.sequence ?? 0
+            let last = logged[domain]?.sequence ?? 0
+            // Galera counts from 0 under a new UUID. If the GTIDs began anew too, they have not overtaken that count.
+            let keptCounting = last == 0 || own > seen.lastCommitted
+            if keptCounting, start <= last, last <= own { return .continuesLog }
+            if own > start { result = .unrelated }
+        }
+        return result
+    }
+
+    /// The site's present identity under this cluster's UUID.
+    func renaming(_ known: GaleraIdentity) -> GaleraIdentity {
+        var identity = known
+        identity.stateID = stateID
+        return identity
+    }
+
+    /// Fences all nodes, and removes the bridge's replication channel from them.
+    func fence() async throws {
+        let failures = await bridge.site.failures(at: endpoints) { endpoint in
+            try await endpoint.fence()
+            try await endpoint.removeChannel()
+        }
+        try bridge.site.requireNone(failures)
+        bridge.channel.revokeLogin()
+        bridge.channel.holder = nil
+    }
+
+    /// Writes the marker of an unfinished reload, with a GTID above `sequence`, the log's last one in this cluster's
+    /// domain.
+    func begin(above sequence: UInt64) async throws {
+        try await endpoint.control.query(
+            "CREATE TABLE IF NOT EXISTS \(IncompleteReloadMarker.table) (id TINYINT PRIMARY KEY, mark CHAR(36)) ENGINE=InnoDB"
+        )
+        try await write("REPLACE INTO \(IncompleteReloadMarker.table) VALUES (1, UUID())", above: sequence)
+    }
+
+    /// The identity to record in the membership. It accepts the cluster's own writes through `last`, or all present
+    /// ones if that is nil.
+    func identity(accepting last: GTID?) async throws -> GaleraIdentity {
+        var state = GTIDState()
+        if let last {
+            state.advance(to: last)
+        } else {
+            for endpoint in endpoints {
+                let seen = try await endpoint.observe(inSync: true)
+                state.advance(to: GTIDState(seen.binlogState.gtids.filter { $0.domain == domain }))
+            }
+        }
+        return GaleraIdentity(
+            stateID: stateID, domain: domain, baseline: "", accepted: state.description)
+    }
+
+    /// Predicts the GTID of the transaction that will remove the reload marker. It is the next one, because the site is
+    /// fenced.
+    func lastWrite() async throws -> GTID {
+        let number = try await write("REPLACE INTO \(IncompleteReloadMarker.table) VALUES (1, UUID())", above: 0)
+        let seen = try await endpoint.observe(inSync: true)
+        let server = seen.binlogState.position[domain]?.server ?? seen.serverID
+        return GTID(domain: domain, server: server, sequence: number + 1)
+    }
+
+    /// Sets `gtid_slave_pos` to the copy's position on every node, and removes the reload marker.
+    func finish(at position: GTIDPosition, domains: Set<UInt32>, with last: GTID) async throws {
+        for endpoint in endpoints {
+            let seen = try await endpoint.observe(inSync: true)
+            var target = GTIDPosition(seen.slavePosition.gtids.filter { !domains.contains($0.domain) })
+            // Include the domains of external sources: they show the primary site that the copy has those transactions.
+            for gtid in position.gtids where !GaleraSetting.isLocalDomain(gtid.domain, ofAny: domains) {
+                target.advance(to: gtid)
+            }
+            // A server rejects a `gtid_slave_pos` that is behind its own binlog.
+            for own in seen.binlogPosition.gtids
+            where own.domain == domain || target[own.domain] != nil && !domains.contains(own.domain) {
+                target.advance(to: own)
+            }
+            try await endpoint.control.run(deadline: .seconds(15)) { [target] session throws(SQLError) in
+                try session.query("SET GLOBAL gtid_slave_pos = '\(target)'")
+            }
+        }
+        // The marker's table stays, because dropping it would take another GTID.
+        let number = try await endpoint.write(
+            "DELETE FROM \(IncompleteReloadMarker.table)", as: last.sequence)
+        guard number == last.sequence else {
+            throw ServerControlError.wrongState("somebody has written at \(endpoint.name)")
+        }
+    }
+
+    /// Writes rows with a GTID above `sequence`. DDL would not carry that number to the other nodes, whose GTIDs would
+    /// then diverge.
+    @discardableResult
+    private func write(_ statement: String, above sequence: UInt64) async throws -> UInt64 {
+        let own = try await endpoint.observe(inSync: true).binlogState.position[domain]?.sequence ?? 0
+        return try await endpoint.write(statement, as: max(own, sequence) + 1)
+    }
+}

@@ -1,0 +1,53 @@
+import ClusterCore
+import Logging
+import Probes
+
+/// Detects when the disk under a directory hangs or fails writes. (I18)
+@NodeLoop
+package final class DiskStallMonitor {
+    private let probe: DiskProbe
+    private let checksMax: Int
+    private let logger: Logger
+    private var detector = StallDetector()
+    private var lastProgress: (work: Int, deviceBytes: UInt64?)?
+    /// A description of the disk's failure; nil while the disk works.
+    package private(set) var fault: String?
+
+    /// The time between two calls of ``check(work:)``.
+    package nonisolated static let interval = Duration.milliseconds(500)
+
+    /// - Parameter limit: How long the disk may make no progress.
+    package init(directory: String, limit: Duration, logger: Logger) {
+        probe = DiskProbe(directory: directory)
+        checksMax = Int(limit / Self.interval)
+        self.logger = logger
+    }
+
+    private var directory: String { probe.directory }
+
+    /// Whether the disk may be about to count as hung. Such a member is no better choice than a stalled leader.
+    package var isSuspect: Bool { fault != nil || detector.idleChecks * 2 >= checksMax }
+
+    /// - Parameter work: A value that changes whenever the caller completes a write, so that a slow disk does not count
+    ///   as hung.
+    package func check(work: some Hashable) {
+        let sample = probe.sample
+        let progress = (work: work.hashValue, deviceBytes: sample.inFlight == nil ? nil : sample.device?.writtenBytes)
+        detector.check(inFlight: sample.inFlight, hasProgressed: lastProgress.map { $0 != progress } ?? true)
+        lastProgress = progress
+
+        let found: String? =
+            if let failure = sample.failure {
+                "the disk of \(directory) fails writes (\(failure))"
+            } else if detector.idleChecks >= checksMax {
+                "the disk of \(directory) hangs: it has completed no write for \(checksMax / 2) s"
+            } else {
+                nil
+            }
+        guard found != fault else { return }
+        fault = found
+        if let found { logger.error("\(found)") } else { logger.notice("the disk of \(directory) works again") }
+    }
+
+    package func stop() { probe.stop() }
+}

@@ -1,0 +1,23 @@
+import ClusterCore
+import Testing
+
+@testable import Galera
+
+@Suite struct LastPrimarySiteTests {
+    private func isSource(_ other: Role, witness: Bool = false, _ term: Term = Term(3)) -> Bool {
+        var members = [
+            Member(id: "a", number: NodeNumber(1), role: other, address: "a:1"),
+            Member(id: "b", number: NodeNumber(2), role: .voter, address: "b:1"),
+        ]
+        if witness { members.append(Member(id: "w", number: NodeNumber(3), role: .witness, address: "w:1")) }
+        return SiteLogComparator.wasLastPrimary(NodeNumber(2), Membership(members), term)
+    }
+
+    /// What it took before its agent was restarted is still to be captured, although the log ends with the other site's writes.
+    @Test func theSiteThatVotesAloneHasBeenTheSource() {
+        #expect(isSource(.learner))
+        #expect(!isSource(.voter), "the switchover is not finished")
+        #expect(!isSource(.learner, witness: true))
+        #expect(!isSource(.learner, Term(3).nextEra), "it took over by force, perhaps with orphans")
+    }
+}
