@@ -1,5 +1,6 @@
 import API
 import AccessControl
+import ClusterCore
 import Config
 import Jobs
 import Logging
