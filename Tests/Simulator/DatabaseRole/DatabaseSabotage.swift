@@ -43,11 +43,11 @@ enum DatabaseSabotage: String, CaseIterable, Sendable {
     /// Where to look first: the seed that found it when this was written.
     var likelySeed: UInt64 {
         switch self {
-        case .acknowledgesBeforeQuorum, .servesUncommitted, .forgetsToHold, .stopsPolitely, .keepsTail, .attachesAtEnd,
+        case .acknowledgesBeforeQuorum, .servesUncommitted, .forgetsToHold, .stopsPolitely, .keepsTail,
             .opensBeforeApplied, .forgetsOwnProposals:
             1
         case .trustsPositions, .skipsInspection: 2
-        case .forgetsWhatIsLogged: 4
+        case .forgetsWhatIsLogged, .attachesAtEnd: 4
         case .forgetsOldAcknowledgements: 10
         case .takesLateForOrphans: 22
         case .remembersOldServers: 24
