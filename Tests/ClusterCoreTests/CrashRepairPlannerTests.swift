@@ -65,5 +65,7 @@ import Testing
 
 extension CrashRepairPlanner {
     /// Nil if a transaction is uncertain.
-    fileprivate func repairs(_ found: Found) -> [Repair]? { plan(found).uncertain.isEmpty ? plan(found).repairs : nil }
+    fileprivate func repairs(_ found: ObservedServerState) -> [Repair]? {
+        plan(found).uncertain.isEmpty ? plan(found).repairs : nil
+    }
 }

@@ -99,7 +99,7 @@ package final class TestNode: NodeComponent, LocalMember {
     package let environment: NodeEnvironment
     package let consensus: Consensus
     package let leadership: Leadership
-    package let primarySite: SiteSwitchover
+    package let primarySite: PrimarySiteMigration
     package private(set) var backend: (any DatabaseBackend)?
 
     /// Called twice a second, after the backend has reconciled.
@@ -152,7 +152,7 @@ package final class TestNode: NodeComponent, LocalMember {
             transport: links, clock: cluster.clock, threads: .singleton, logger: logger)
         consensus = Consensus(environment, writesInline: true) { preconditionFailure($0) }
         leadership = Leadership(consensus)
-        primarySite = SiteSwitchover(leadership)
+        primarySite = PrimarySiteMigration(leadership)
     }
 
     package func start(_ backend: any DatabaseBackend) {

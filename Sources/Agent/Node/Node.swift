@@ -26,7 +26,7 @@ final class Node: NodeComponent {
     nonisolated let network: PeerNetwork
     let backend: any DatabaseBackend
     let leadership: Leadership
-    let primarySite: SiteSwitchover
+    let primarySite: PrimarySiteMigration
     let flow: FlowControl
     let credentials: NodeCredentials
     let address: MemberAddressUpdater
@@ -53,7 +53,7 @@ final class Node: NodeComponent {
         self.environment = environment
         self.network = network
         leadership = Leadership(consensus)
-        primarySite = SiteSwitchover(leadership)
+        primarySite = PrimarySiteMigration(leadership)
         flow = FlowControl(consensus)
         purger = LogPurger(consensus)
         credentials = try NodeCredentials(environment, network: network, removed: consensus.members.removed, tls: tls)

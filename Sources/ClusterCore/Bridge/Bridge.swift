@@ -10,7 +10,7 @@
 /// - B6: A site that lost captured transactions takes no writes, because they would reuse those GTIDs.
 ///
 /// ``SiteLease`` keeps B7: with automatic failover, two sites are never writable at once.
-public struct Bridge: RoleMachine, RoleTransitions, Hashable {
+public struct Bridge: RoleMachine, RoleStateTracking, Hashable {
     public internal(set) var state = BridgeState.waiting
     public private(set) var leadership: LeadershipView = .unknown(term: .zero)
     /// Whether this agent allows the site's Galera nodes to take writes.

@@ -6,7 +6,7 @@
 /// - I5: A server in which commits may be waiting is killed, never shut down cleanly.
 /// - I6: The server replicates only after its history is known to be contained in the log.
 /// - I8: The server becomes writable only with everything that the log has committed.
-public struct DatabaseRole: RoleMachine, RoleTransitions, Hashable {
+public struct DatabaseRole: RoleMachine, RoleStateTracking, Hashable {
     public internal(set) var state: DatabaseState
     public private(set) var leadership: LeadershipView = .unknown(term: .zero)
 

@@ -17,7 +17,7 @@ private struct SiteSwitchoverProgress {
 
 /// Moves votes and leadership between the sites of a cluster of ordinary servers. Only the primary site's members vote.
 @NodeLoop
-package final class SiteSwitchover: NodeComponent {
+package final class PrimarySiteMigration: NodeComponent {
     package let environment: NodeEnvironment
     private let leadership: Leadership
     private lazy var switching = jobs.makeJob("site switchover")

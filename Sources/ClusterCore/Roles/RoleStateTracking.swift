@@ -17,14 +17,14 @@ struct RoleEffectsBuffer<Action: Sendable & Hashable, NoticeKind: Sendable & Has
 }
 
 /// The operations from which ``DatabaseRole`` and ``Bridge`` build their transitions.
-protocol RoleTransitions: RoleMachine {
+protocol RoleStateTracking: RoleMachine {
     associatedtype State
 
     var state: State { get set }
     var output: RoleEffectsBuffer<Action, NoticeKind> { get set }
 }
 
-extension RoleTransitions {
+extension RoleStateTracking {
     var isIdle: Bool { output.inFlight == nil }
 
     mutating func order(_ action: Action) {
