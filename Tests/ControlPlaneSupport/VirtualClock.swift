@@ -9,6 +9,8 @@ package final class VirtualClock: NodeClock {
     private nonisolated let nanoseconds = Atomic<UInt64>(0)
     private var timers: [(id: Int, deadline: ClusterCore.Instant, body: @NodeLoop () -> Void)] = []
     private var lastID = 0
+    /// The sleepers that are woken but not running yet. They return through the global thread pool, which may be slow.
+    private var waking = 0
     /// Bounds the suspensions that a chain of tasks may need between two timers.
     private static let yieldsPerTimer = 8
 
@@ -30,7 +32,11 @@ package final class VirtualClock: NodeClock {
     private func suspend(for duration: Duration) async throws {
         try Task.checkCancellation()
         var sleeper: CheckedContinuation<Void, Never>?
-        let wake: @NodeLoop () -> Void = { sleeper.take()?.resume() }
+        let wake: @NodeLoop () -> Void = {
+            guard let woken = sleeper.take() else { return }
+            self.waking += 1
+            woken.resume()
+        }
         let timer = schedule(at: now + duration, wake)
         defer { timer.cancel() }
         await withTaskCancellationHandler {
@@ -38,6 +44,7 @@ package final class VirtualClock: NodeClock {
         } onCancel: {
             NodeLoop.enqueue(wake)
         }
+        waking -= 1
         try Task.checkCancellation()
     }
 
@@ -52,7 +59,7 @@ package final class VirtualClock: NodeClock {
     {
         let end = now + limit
         while true {
-            for _ in 0..<Self.yieldsPerTimer { await Task.yield() }
+            for _ in 0..<Self.yieldsPerTimer { repeat { await Task.yield() } while waking > 0 }
             if try condition() { return true }
             guard let next = timers.first?.deadline, next <= end else { break }
             nanoseconds.store(max(now, next).nanoseconds, ordering: .relaxed)
