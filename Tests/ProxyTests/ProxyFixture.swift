@@ -1,3 +1,4 @@
+import ClusterCore
 import Foundation
 import LabSupport
 import Logging
