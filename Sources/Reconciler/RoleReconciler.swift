@@ -18,11 +18,14 @@ package protocol RoleExecutor<Machine>: AnyObject, Sendable {
     func handOver(to target: NodeNumber?)
     /// Whether something outside the state machine, such as a hung disk, makes this node ineligible to lead.
     var vetoesLeadership: Bool { get }
+    /// Called just before Raft learns that this node may no longer lead.
+    func willBecomeIneligible()
     /// Lets the backend hide a change of leader from the state machine.
     func effectiveLeadership(_ view: LeadershipView) -> LeadershipView
 }
 
 extension RoleExecutor {
+    package func willBecomeIneligible() {}
     package func effectiveLeadership(_ view: LeadershipView) -> LeadershipView { view }
 }
 
@@ -84,7 +87,9 @@ package final class RoleReconciler<Machine: RoleMachine> {
 
     private func updateEligibility() {
         let mayLead = canLead && executor?.vetoesLeadership == false
-        if mayLead != leadership.mayLead { leadership.mayLead = mayLead }
+        guard mayLead != leadership.mayLead else { return }
+        if !mayLead { executor?.willBecomeIneligible() }
+        leadership.mayLead = mayLead
     }
 
     private func apply(_ effects: Machine.Effects) {

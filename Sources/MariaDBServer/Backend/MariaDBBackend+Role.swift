@@ -130,7 +130,7 @@ extension MariaDBBackend {
 
     func checkLeadership() {
         disk?.check(work: driver.monitor?.observation?.position)
-        updateMayLead()
+        database.reconciler.reconcile()
         resignWhenDiskIsFull()
         handOverWhenPromotionIsSlow()
         handOverWhenDamaged()
@@ -143,13 +143,10 @@ extension MariaDBBackend {
         cluster.isLeader ? stall != nil && !cluster.isPaused : environment.logDisk.isSuspect || disk?.isSuspect == true
     }
 
-    private func updateMayLead() {
-        if cluster.isLeader, cluster.mayLead, vetoesLeadership, let stall {
-            logger.warning(
-                "giving leadership up as soon as another member can take it", metadata: ["reason": "\(stall)"])
-            history.record("resigned", stall)
-        }
-        database.reconciler.reconcile()
+    package func willBecomeIneligible() {
+        guard cluster.isLeader, vetoesLeadership, let stall else { return }
+        logger.warning("giving leadership up as soon as another member can take it", metadata: ["reason": "\(stall)"])
+        history.record("resigned", stall)
     }
 
     /// Switches over from a damaged primary, because only a follower can be rebuilt. A switchover loses nothing, and is
