@@ -33,7 +33,7 @@ package struct OrphanExport: Sendable, Codable {
     }
 
     /// Writes what this node's log holds from `first` on, as binary log files and as text.
-    package static func write(_ log: Log, from first: LSN, to directory: String) throws -> OrphanExport {
+    package static func write(_ log: Log, from first: LSN, to directory: String, at date: Date) throws -> OrphanExport {
         try DurableFile.makeDirectory(directory)
         var writer = BinlogFileWriter(directory: directory)
         var gtids: [GTID] = []
@@ -54,11 +54,11 @@ package struct OrphanExport: Sendable, Codable {
         // Decoding to SQL may fail, because a witness has no `mariadb-binlog`.
         if !writer.files.isEmpty {
             try? describe(writer.files, in: directory)
-            try OrphanFolder(directory: directory).seal(shared: GTIDState())
+            try OrphanFolder(directory: directory).seal(shared: GTIDState(), at: date)
         }
         let listed = gtids.prefix(100).map(\.description).joined(separator: ",") + (gtids.count > 100 ? ",…" : "")
         return OrphanExport(
-            directory: directory, gtids: listed, count: gtids.count, exportedAt: Date().formatted(.iso8601))
+            directory: directory, gtids: listed, count: gtids.count, exportedAt: date.formatted(.iso8601))
     }
 
     /// Decodes binlog files into the two SQL files of an export.

@@ -29,9 +29,9 @@ package struct OrphanFolder: Sendable {
             }
     }
 
-    /// A path in `parent` for a new export, named after the present time.
-    package static func newDirectory(in parent: String, prefix: String = "") -> String {
-        let stamp = ISO8601DateFormatter().string(from: Date()).replacingOccurrences(of: ":", with: "")
+    /// A path in `parent` for a new export, named after `date`.
+    package static func newDirectory(in parent: String, prefix: String = "", at date: Date) -> String {
+        let stamp = ISO8601DateFormatter().string(from: date).replacingOccurrences(of: ":", with: "")
         var (path, number) = ("\(parent)/\(prefix)\(stamp)", 1)
         while FileManager.default.fileExists(atPath: path) {
             number += 1
@@ -57,7 +57,7 @@ package struct OrphanFolder: Sendable {
         if let manifest = try OrphanManifest.read(in: directory) { return manifest }
         let written = try FileManager.default.attributesOfItem(atPath: directory)[.modificationDate] as? Date
         return OrphanManifest(
-            state: .unknown, exportedAt: (written ?? Date()).formatted(.iso8601),
+            state: .unknown, exportedAt: (written ?? .distantPast).formatted(.iso8601),
             obstacle: binlogs.isEmpty ? "an earlier release exported it as text only" : nil)
     }
 
@@ -91,11 +91,12 @@ package struct OrphanFolder: Sendable {
     ///
     /// - Parameter shared: transactions through this state are in the cluster's log, and no orphans.
     @discardableResult
-    package func seal(shared: GTIDState, site: OrphanManifest.Site? = nil, obstacle: String? = nil) throws
+    package func seal(shared: GTIDState, site: OrphanManifest.Site? = nil, obstacle: String? = nil, at date: Date)
+        throws
         -> OrphanManifest
     {
         var manifest = OrphanManifest(
-            exportedAt: Date().formatted(.iso8601), shared: shared, obstacle: obstacle, site: site)
+            exportedAt: date.formatted(.iso8601), shared: shared, obstacle: obstacle, site: site)
         var digests: [String: String] = [:]
         var (count, fingerprint) = (0, [UInt8]())
         do {

@@ -66,9 +66,9 @@ package final class OrphanService: NodeComponent {
     ///
     /// - Returns: The error that must stop the node; nil if the entries may be discarded.
     package func exportAbandonedLog(from first: LSN) -> WALError? {
-        let directory = OrphanFolder.newDirectory(in: parent, prefix: "log-")
+        let directory = OrphanFolder.newDirectory(in: parent, prefix: "log-", at: clock.date)
         let export: OrphanExport
-        do { export = try OrphanExport.write(cluster.log, from: first, to: directory) } catch {
+        do { export = try OrphanExport.write(cluster.log, from: first, to: directory, at: clock.date) } catch {
             logger.critical(
                 "transactions that only this log has cannot be exported, so this node stops and keeps them",
                 metadata: ["path": "\(directory)", "error": "\(error)"])

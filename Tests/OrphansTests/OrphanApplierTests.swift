@@ -27,7 +27,8 @@ import Testing
             try run("FLUSH BINARY LOGS")
             let file = try #require(try session.query("SHOW MASTER STATUS").scalar)
             for statement in statements { try session.query(statement) }
-            let folder = OrphanFolder(directory: OrphanFolder.newDirectory(in: server.directory + "/orphans"))
+            let folder = OrphanFolder(
+                directory: OrphanFolder.newDirectory(in: server.directory + "/orphans", at: Date()))
             try FileManager.default.createDirectory(atPath: folder.directory, withIntermediateDirectories: true)
             try FileManager.default.copyItem(
                 atPath: "\(server.dataDirectory)/\(file)", toPath: "\(folder.directory)/\(file)")
@@ -206,7 +207,7 @@ import Testing
         let (folder, orphans) = try scene.export("INSERT INTO audit VALUES ('R')")
         #expect(folder.summary.state == .unknown && folder.summary.obstacle == nil)
         try OrphanExport.describe(folder.binlogs, in: folder.directory)
-        try folder.seal(shared: GTIDState())
+        try folder.seal(shared: GTIDState(), at: Date())
         #expect(folder.summary.state == .open && folder.summary.transactions == 1)
         #expect(try scene.undo(orphans) == nil)
         try await scene.server.sql("source \(folder.directory)/orphans.replay.sql")
@@ -214,7 +215,7 @@ import Testing
         #expect(try scene.rows("SELECT COUNT(*) FROM audit WHERE v = 'R'") == "1")
 
         // What the cluster has is no orphan.
-        try folder.seal(shared: GTIDState([try #require(LoggedTransaction(orphans[0]).gtid)]))
+        try folder.seal(shared: GTIDState([try #require(LoggedTransaction(orphans[0]).gtid)]), at: Date())
         #expect(folder.summary.transactions == 0)
         // Earlier releases exported a bridge's orphans as text only.
         for path in folder.binlogs + [folder.directory + "/export.json"] {

@@ -52,16 +52,16 @@ final class SiteOrphanExporter: SiteComponent {
             if !others.isEmpty {
                 let aside = OrphanFolder(directory: draft.directory + "/other-domains")
                 try await read(endpoint, seen, after: held.position, to: aside)
-                try await threads.runIfActive {
+                try await threads.runIfActive { [clock] in
                     try OrphanExport.describe(aside)
-                    try aside.seal(shared: GTIDState())
+                    try aside.seal(shared: GTIDState(), at: clock.date)
                 }
             }
-            let (folder, isNew) = try await threads.runIfActive { [parent = directory] in
+            let (folder, isNew) = try await threads.runIfActive { [clock, parent = directory] in
                 try OrphanExport.describe(draft)
                 let manifest = try draft.seal(
-                    shared: GTIDState(), site: wasSetBack ? nil : range, obstacle: obstacle)
-                return try Self.publish(draft, manifest, in: parent)
+                    shared: GTIDState(), site: wasSetBack ? nil : range, obstacle: obstacle, at: clock.date)
+                return try Self.publish(draft, manifest, in: parent, at: clock.date)
             }
             let summary = try await threads.runIfActive { folder.summary }
             if isNew, summary.transactions != 0 || range.isIncomplete {
@@ -182,7 +182,7 @@ final class SiteOrphanExporter: SiteComponent {
 
     /// Moves a draft export to its final folder, or deletes it if an earlier export has the same orphans.
     private nonisolated static func publish(
-        _ draft: OrphanFolder, _ manifest: OrphanManifest, in parent: String
+        _ draft: OrphanFolder, _ manifest: OrphanManifest, in parent: String, at date: Date
     ) throws -> (OrphanFolder, isNew: Bool) {
         var superseded: [OrphanFolder] = []
         for other in OrphanFolder.all(in: parent).reversed() {
@@ -200,7 +200,7 @@ final class SiteOrphanExporter: SiteComponent {
                 superseded.append(other)
             }
         }
-        let folder = OrphanFolder(directory: OrphanFolder.newDirectory(in: parent))
+        let folder = OrphanFolder(directory: OrphanFolder.newDirectory(in: parent, at: date))
         try DurableFile.move(draft.directory, to: folder.directory)
         for other in superseded { try other.setState(.superseded) }
         return (folder, true)

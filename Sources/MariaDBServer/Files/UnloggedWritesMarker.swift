@@ -20,8 +20,8 @@ struct UnloggedWritesMarker: Sendable {
     func clear() throws { try DurableFile.remove(marker) }
 
     /// Renames the data directory so that it is never deleted automatically.
-    func keepDatabase() throws {
-        let stamp = Date().formatted(.iso8601).replacingOccurrences(of: ":", with: "")
+    func keepDatabase(at date: Date) throws {
+        let stamp = date.formatted(.iso8601).replacingOccurrences(of: ":", with: "")
         try DurableFile.move(paths.files, to: keptPrefix + stamp)
     }
 

@@ -39,7 +39,7 @@ final class OrphanExporter: DatabaseComponent {
     }
 
     func export() async throws {
-        let directory = OrphanFolder.newDirectory(in: database.orphanDirectory)
+        let directory = OrphanFolder.newDirectory(in: database.orphanDirectory, at: clock.date)
         do { latest = try await write(to: directory) } catch {
             // Clean up after the failed export. `rmdir` removes the directory only if it is empty.
             rmdir(directory)
@@ -57,7 +57,9 @@ final class OrphanExporter: DatabaseComponent {
             // where the recovery began; the conflict may have been detected later in the log.
             let eraStart = cluster.leader.flatMap { cluster.reports[$0]?.content.eraStart }
             let diverged = min(conflict, eraStart ?? conflict)
-            return try await readLog { log in try OrphanExport.write(log, from: diverged, to: directory) }
+            return try await readLog { [clock] in
+                try OrphanExport.write($0, from: diverged, to: directory, at: clock.date)
+            }
         }
         var known = found
         let common =
@@ -75,8 +77,8 @@ final class OrphanExporter: DatabaseComponent {
                 "the binlog of an attached server is not read by the agent; look at it with: mariadb-binlog "
                     + "--start-position='\(common)' BINLOG…")
         }
-        try await readLog { [committed = cluster.committed] log in
-            _ = try OrphanFolder(directory: directory).seal(shared: try log.state(through: committed))
+        try await readLog { [clock, committed = cluster.committed] log in
+            _ = try OrphanFolder(directory: directory).seal(shared: try log.state(through: committed), at: clock.date)
         }
         if known.isEmpty { known = try await threads.runIfActive { OrphanExport.lastGTIDs(in: directory) } }
         let count = Self.count(known, after: common)

@@ -96,7 +96,7 @@ extension ManagedServer {
         if FileManager.default.fileExists(atPath: paths.files) {
             try DurableFile.remove(paths.replaced)
             if unlogged.areSuspected {
-                try unlogged.keepDatabase()
+                try unlogged.keepDatabase(at: clock.date)
             } else {
                 try DurableFile.move(paths.files, to: paths.replaced)
             }
