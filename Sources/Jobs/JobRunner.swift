@@ -66,8 +66,6 @@ package final class Job {
     /// The error of the last attempt; nil after a success.
     package private(set) var failure: String?
     package private(set) var consecutiveFailures = 0
-    package private(set) var startedAt: Date?
-    package private(set) var finishedAt: Date?
 
     private let name: String
     private let backoff: Backoff
@@ -100,10 +98,10 @@ package final class Job {
         guard !isShutDown else { return }
         cancel()
         generation += 1
-        (state, startedAt, finishedAt) = (.running, clock.date, nil)
+        state = .running
         task = Task { [started = generation] in
             let result = await run(work, attemptsMax: attemptsMax, onFailure: onFailure)
-            if generation == started { (state, finishedAt, task) = (result, clock.date, nil) }
+            if generation == started { (state, task) = (result, nil) }
         }
     }
 

@@ -92,8 +92,7 @@ package struct OrphanFolder: Sendable {
     /// - Parameter shared: transactions through this state are in the cluster's log, and no orphans.
     @discardableResult
     package func seal(shared: GTIDState, site: OrphanManifest.Site? = nil, obstacle: String? = nil, at date: Date)
-        throws
-        -> OrphanManifest
+        throws -> OrphanManifest
     {
         var manifest = OrphanManifest(
             exportedAt: date.formatted(.iso8601), shared: shared, obstacle: obstacle, site: site)

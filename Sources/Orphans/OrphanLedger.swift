@@ -1,4 +1,5 @@
 import ClusterCore
+import DataTransfer
 import Foundation
 import MariaDBClient
 import MariaDBWire
@@ -30,26 +31,17 @@ struct OrphanLedger {
     }
 
     func create(_ session: SQLSession) throws(SQLError) {
-        do throws(SQLError) { try session.query("SELECT 1 FROM \(table.inBackticks) LIMIT 0") } catch {
-            guard error.errno == Self.noSuchTable else { throw error }
-            for definition in definitions { try session.query(definition) }
-        }
+        guard try session.rowsIfTableExists("SELECT 1 FROM \(table.inBackticks) LIMIT 0") == nil else { return }
+        for definition in definitions { try session.query(definition) }
     }
 
     /// Those of `digests` that the ledger has.
     func find(_ digests: [String], _ session: SQLSession) throws(SQLError) -> [String] {
         let list = digests.filter { $0.allSatisfy(\.isHexDigit) }.map { "'\($0)'" }.joined(separator: ",")
         if list.isEmpty { return [] }
-        do throws(SQLError) {
-            return try session.query("SELECT digest FROM \(table.inBackticks) WHERE digest IN (\(list))").rows
-                .compactMap { $0[0] }
-        } catch {
-            guard error.errno == Self.noSuchTable else { throw error }
-            return []
-        }
+        let rows = try session.rowsIfTableExists("SELECT digest FROM \(table.inBackticks) WHERE digest IN (\(list))")
+        return rows?.compactMap { $0[0] } ?? []
     }
-
-    private static let noSuchTable: UInt32 = 1146
 }
 
 extension LoggedTransaction {

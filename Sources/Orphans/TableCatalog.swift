@@ -146,5 +146,5 @@ package struct TableCatalog {
 
 extension TableName {
     var dotted: String { "\(schema).\(name)" }
-    var inBackticks: String { SQLSession.quoted(schema) + "." + SQLSession.quoted(name) }
+    package var inBackticks: String { SQLSession.quoted(schema) + "." + SQLSession.quoted(name) }
 }

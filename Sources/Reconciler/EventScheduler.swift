@@ -3,10 +3,8 @@ import MariaDBClient
 /// Controls MariaDB's event scheduler. Scheduled events run on the primary only.
 package enum EventScheduler {
     package static func switchEvents(on: Bool, _ session: SQLSession) throws(SQLError) {
-        do throws(SQLError) { try session.query("SET GLOBAL event_scheduler = \(on ? "ON" : "OFF")") } catch {
-            // With `event_scheduler = DISABLED` in the option file, the scheduler is off and cannot be changed.
-            if error.errno != Self.optionPreventsStatement { throw error }
-        }
+        // With `event_scheduler = DISABLED` in the option file, the scheduler is off and cannot be changed.
+        try session.attempt("SET GLOBAL event_scheduler = \(on ? "ON" : "OFF")", tolerating: optionPreventsStatement)
     }
 
     private static let optionPreventsStatement: UInt32 = 1290
@@ -35,5 +33,4 @@ package enum EventScheduler {
         }
         return failures
     }
-
 }

@@ -66,7 +66,7 @@ package final class OrphanService: NodeComponent {
     ///
     /// - Returns: The error that must stop the node; nil if the entries may be discarded.
     package func exportAbandonedLog(from first: LSN) -> WALError? {
-        let directory = OrphanFolder.newDirectory(in: parent, prefix: "log-", at: clock.date)
+        let directory = OrphanFolder.newDirectory(in: orphanDirectory, prefix: "log-", at: clock.date)
         let export: OrphanExport
         do { export = try OrphanExport.write(cluster.log, from: first, to: directory, at: clock.date) } catch {
             logger.critical(
@@ -88,7 +88,9 @@ package final class OrphanService: NodeComponent {
 
     package func list() async throws -> [OrphanExportSummary] {
         try await site?.awaitExport()
-        return try await threads.runIfActive { [parent] in OrphanFolder.all(in: parent).map(\.summary) }
+        return try await threads.runIfActive { [parent = orphanDirectory] in
+            OrphanFolder.all(in: parent).map(\.summary)
+        }
     }
 
     package func show(_ name: String, from first: Int) async throws -> OrphanPage {
@@ -167,11 +169,9 @@ package final class OrphanService: NodeComponent {
         return report
     }
 
-    private var parent: String { configuration.node.dataDirectory + "/orphans" }
-
     /// Looks the name up among the exports, so that it cannot lead to another path.
     private func folder(named name: String) async throws -> OrphanFolder {
-        let all = try await threads.runIfActive { [parent] in OrphanFolder.all(in: parent) }
+        let all = try await threads.runIfActive { [parent = orphanDirectory] in OrphanFolder.all(in: parent) }
         guard let folder = all.first(where: { $0.name == name }) else {
             throw AdministrationError.notFound(reason: "this member has no such export; see `wolfscale orphans list`")
         }

@@ -55,6 +55,15 @@ struct DatabaseDriverTests {
         }
     }
 
+    @Test func aStoredReplicaCheckpointKeepsItsFormatAndIsSuspect() throws {
+        let stored = Data(#"{"applied":"0-2-42,7-1-3","place":{"begun":9,"file":"binlog.000001","offset":4}}"#.utf8)
+        let checkpoint = try JSONDecoder().decode(ReplicaCheckpoint.self, from: stored)
+        #expect(checkpoint.isSuspect && checkpoint.applied.position == GTIDPosition("0-2-42,7-1-3"))
+        let encoder = JSONEncoder()
+        encoder.outputFormatting = .sortedKeys
+        #expect(try encoder.encode(checkpoint) == stored)
+    }
+
     @Test func damagedFilesAreReportedUntilTheServerStarts() async throws {
         try await withDriver { driver in
             server.startErrors.withLock { $0 = [.damaged("ibdata1 is corrupt")] }

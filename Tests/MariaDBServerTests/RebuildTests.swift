@@ -103,7 +103,7 @@ import Testing
 }
 
 /// Connects `Rebuild` and `RebuildPermits` to a test node, and stands in for its data files.
-@NodeLoop private final class FakeMember: RebuildableDatabase {
+@NodeLoop private final class FakeMember: RebuildableDatabase, ReplaceableDataDirectory {
     let node: TestNode
     let cluster: TestCluster
     private(set) lazy var rebuild = Rebuild(node.consensus, self)
@@ -187,6 +187,7 @@ import Testing
     let doubt: IntegrityDoubt? = nil
     let hasExported = false
     let hasAbandonedWrites = false
+    var files: any ReplaceableDataDirectory { self }
     var roleState: DatabaseState { node.server.reconciler.machine.state }
     var appliedLSN: LSN { node.server.appliedLSN }
     func handle(_ event: DatabaseEvent) { node.server.reconciler.handle(event) }

@@ -40,13 +40,15 @@ extension GaleraBackend: SiteRepair {
     /// abandoned without an export and the administrator's consent. (I19)
     private func adoptNewCluster(acceptingOrphans: Bool) async throws(AdministrationError) {
         do {
-            let found = try await SiteReloadTarget.find(configuration, bridge)
-            guard let known = site.galeraIdentity else {
+            let found = try await SiteReloadTarget.find(bridge)
+            guard var known = site.galeraIdentity else {
                 throw AgentError("this agent is not a member of the bridge; run `wolfscale join` first")
             }
             let logged = try await site.position(through: cluster.last)
             switch try await found.history(after: logged) {
-            case .continuesLog: return try await reload.setGalera(found.renaming(known))
+            case .continuesLog:
+                known.stateID = found.stateID
+                return try await reload.setGalera(known)
             case .empty: break
             case .unrelated:
                 guard acceptingOrphans else { throw AgentError(Self.unrelatedHistory) }

@@ -14,25 +14,22 @@ import WANLink
 
 /// The ``DatabaseBackend`` for the Galera cluster at one site of a bridge.
 @NodeLoop
-package final class GaleraBackend: DatabaseBackend {
+package final class GaleraBackend: DatabaseBackend, BridgeComponent {
     package let environment: NodeEnvironment
     let bridge: BridgeDriver
     let verification: BridgeVerification
     /// Loads the other site's data.
     let reload: SiteReload
     /// Sends this site's data to a site that reloads.
-    private lazy var copies = SiteCopyServer(bridge, directory: configuration.node.dataDirectory, logger: logger) {
-        [weak self] in try await self?.skipLostBinlogs()
-    }
+    private lazy var copies = SiteCopyServer(bridge) { [weak self] in try await self?.skipLostBinlogs() }
 
-    var site: GaleraSite { bridge.site }
     var exporter: SiteOrphanExporter { bridge.exporter }
 
     package init(_ leadership: Leadership, relayServer: BinlogServer) throws {
         environment = leadership.environment
         bridge = try BridgeDriver(leadership, relayServer: relayServer)
-        verification = BridgeVerification(environment, bridge)
-        reload = SiteReload(environment, bridge)
+        verification = BridgeVerification(bridge)
+        reload = SiteReload(bridge)
         cluster.subscribe { [weak self] in self?.handle($0) }
     }
 

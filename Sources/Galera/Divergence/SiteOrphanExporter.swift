@@ -22,10 +22,8 @@ final class SiteOrphanExporter: SiteComponent {
 
     init(_ site: GaleraSite) { self.site = site }
 
-    private var directory: String { configuration.node.dataDirectory + "/orphans" }
-
     /// A hidden folder for an export in progress, which gets its final name when it is complete.
-    func makeDraft() -> OrphanFolder { OrphanFolder(directory: "\(directory)/.draft-\(UUID().uuidString)") }
+    func makeDraft() -> OrphanFolder { OrphanFolder(directory: "\(orphanDirectory)/.draft-\(UUID().uuidString)") }
 
     /// Exports the site's orphans, or returns an earlier export of the same ones.
     ///
@@ -57,7 +55,7 @@ final class SiteOrphanExporter: SiteComponent {
                     try aside.seal(shared: GTIDState(), at: clock.date)
                 }
             }
-            let (folder, isNew) = try await threads.runIfActive { [clock, parent = directory] in
+            let (folder, isNew) = try await threads.runIfActive { [clock, parent = orphanDirectory] in
                 try OrphanExport.describe(draft)
                 let manifest = try draft.seal(
                     shared: GTIDState(), site: wasSetBack ? nil : range, obstacle: obstacle, at: clock.date)

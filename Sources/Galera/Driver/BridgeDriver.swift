@@ -164,13 +164,12 @@ extension BridgeDriver: GaleraSiteDelegate {
 
     /// Translates the chosen node's GTID position to an LSN in the background, and then checks for stray writes.
     private func updateApplied(_ position: GTIDPosition) {
-        let (log, committed) = (cluster.log, cluster.committed)
+        let committed = cluster.committed
         let own = site.ownDomain.flatMap { position[$0] }
         measuring.startIfDue { [self] in
-            let (found, logged) = try await threads.runIfActive { () -> (LSN, GTIDPosition) in
+            let (found, logged) = try await readLog { log in
                 let logged = try log.state(through: committed).position
-                if position.covers(logged) { return (committed, logged) }
-                return (try position.gtids.compactMap { try log.locate($0) }.max() ?? .zero, logged)
+                return (position.covers(logged) ? committed : try log.lastLSN(of: position), logged)
             }
             channel.applied = max(channel.applied, found)
             strayWrites.check(own, logged: logged)
@@ -184,6 +183,16 @@ extension BridgeDriver: SwitchoverSite {
     var noNodeReason: String? { site.choice.id == nil ? named(site.choice.reason) : nil }
     func membershipReleasingLease() -> Membership? { site.lease.released() }
     func named(_ text: String) -> String { site.named(text) }
+}
+
+/// A component that works on the site through its ``BridgeDriver``.
+@NodeLoop
+protocol BridgeComponent: SiteComponent {
+    var bridge: BridgeDriver { get }
+}
+
+extension BridgeComponent {
+    var site: GaleraSite { bridge.site }
 }
 
 /// Paces the retries of a failed action. They are quick at first, because replication is stalled and Galera usually

@@ -25,6 +25,8 @@ struct SiteCopyReader {
         var events: [DatabaseObject]
         var accounts: [DatabaseObject]
         var grantTables: GrantTables
+        /// The objects that could not be read, each with the error.
+        var notes: [String]
 
         /// The CREATE TABLE statements without their AUTO_INCREMENT counters, which change constantly.
         private var stableCreations: [String] {
@@ -44,8 +46,7 @@ struct SiteCopyReader {
         let session = try SQLSession(login)
         defer { session.close() }
         try Self.requirePrivileges(session)
-        var notes: [String] = []
-        let (snapshot, position, definitions) = try begin(session, &notes)
+        let (snapshot, position, definitions) = try begin(session)
         defer { snapshot.close() }
         let bytes = definitions.tables.reduce(0) { $0 + $1.bytes }
         let beginning = SiteCopyHeader(
@@ -68,7 +69,7 @@ struct SiteCopyReader {
         }
         try send(.objects(sequences + definitions.programs + definitions.events))
         try send(.objects(definitions.accounts.filter { !$0.statement.hasPrefix("CREATE") }))
-        try send(.end(notes: notes))
+        try send(.end(notes: definitions.notes))
     }
 
     /// Requires ALL PRIVILEGES. With fewer, the server silently hides triggers and events.
@@ -85,10 +86,8 @@ struct SiteCopyReader {
     // MARK: Definitions
 
     /// Opens the snapshot. It does not cover definitions, so they are read before and after, until both reads agree.
-    private func begin(
-        _ session: SQLSession, _ notes: inout [String]
-    ) throws -> (SQLSession, GTIDPosition, Definitions) {
-        var before = try definitions(session, &notes)
+    private func begin(_ session: SQLSession) throws -> (SQLSession, GTIDPosition, Definitions) {
+        var before = try definitions(session)
         for _ in 0..<Self.attemptsMax {
             let snapshot = try SQLSession.snapshot(login, settings: TableRowReader.settings)
             guard let position = try RowSnapshot.position(of: snapshot, mayRaisePacketLimit: true) else {
@@ -96,7 +95,7 @@ struct SiteCopyReader {
                     "\(login.address) does not report its binlog position; set log_bin and log_slave_updates there"
                 )
             }
-            let after = try definitions(session, &notes)
+            let after = try definitions(session)
             if after == before { return (snapshot, position, after) }
             snapshot.close()
             before = after
@@ -104,9 +103,8 @@ struct SiteCopyReader {
         throw CopyError("tables are created or altered at the other site all the time; try again when that has ended")
     }
 
-    private func definitions(_ session: SQLSession, _ notes: inout [String]) throws(SQLError) -> Definitions {
+    private func definitions(_ session: SQLSession) throws(SQLError) -> Definitions {
         var found: [String] = []
-        defer { notes = found }
         var reader = SchemaObjectReader(source: session, includes: { !BuiltInObjects.isDatabase($0) }) { name, error in
             found.append("\(name): \(error.message)")
         }
@@ -120,7 +118,7 @@ struct SiteCopyReader {
             },
             programs: try reader.programs(), events: try reader.events().map(Self.disabled),
             accounts: try reader.accounts().filter { $0.user != login.user },
-            grantTables: try GrantTables(readFrom: session, except: login.user))
+            grantTables: try GrantTables(readFrom: session, except: login.user), notes: found)
     }
 
     /// Marks an event DISABLE ON SLAVE, as MariaDB's replication does, so that it runs only at the primary site.

@@ -1,18 +1,18 @@
 import ClusterCore
+import Config
 import DataTransfer
 import Logging
 import MariaDBClient
 import Platform
 import Probes
+import Replication
 import WANLink
 
 /// Serves copies of this site's data to the other sites. Keeps one copy for each, so that it can resume after an
 /// outage.
 @NodeLoop
-final class SiteCopyServer {
-    private unowned let bridge: BridgeDriver
-    private let directory: String
-    private let logger: Logger
+final class SiteCopyServer: BridgeComponent {
+    let bridge: BridgeDriver
     /// The current copies, by the `node.id` of the receiver.
     private var copies: [String: (id: String, spool: Spool)] = [:]
 
@@ -23,13 +23,9 @@ final class SiteCopyServer {
     /// Called before a copy begins.
     private let prepare: @NodeLoop () async throws -> Void
 
-    init(
-        _ bridge: BridgeDriver, directory: String, logger: Logger, prepare: @escaping @NodeLoop () async throws -> Void
-    ) {
+    init(_ bridge: BridgeDriver, prepare: @escaping @NodeLoop () async throws -> Void) {
         self.prepare = prepare
         self.bridge = bridge
-        self.directory = directory
-        self.logger = logger
     }
 
     func open(for id: String) -> CopyStream {
@@ -69,6 +65,7 @@ final class SiteCopyServer {
         copies.removeValue(forKey: id)?.spool.close()
         let node: Logger.Metadata = ["node": "\(endpoint.name)"]
         logger.notice("sending this site's data to \(id)", metadata: node)
+        let directory = configuration.node.dataDirectory
         let free = try DiskSpace(of: directory).availableBytes
         let spool = try Spool(in: directory, unsentBytesMax: free / 2, retainedBytes: Self.inFlightBytesMax)
         copies[id] = (request.id, spool)
@@ -89,8 +86,7 @@ final class SiteCopyServer {
     /// The node with the fewest clients. In a tie, prefers one that the bridge does not use.
     private func leastBusyNode() async throws -> SiteEndpoint {
         var best: (endpoint: SiteEndpoint, clients: Int)?
-        for endpoint in bridge.site.endpoints
-        where endpoint.verdict.isSynced {
+        for endpoint in site.endpoints where endpoint.verdict.isSynced {
             let clients =
                 try await endpoint.control.query(
                     """

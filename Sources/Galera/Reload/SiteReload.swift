@@ -19,16 +19,15 @@ import WANLink
 /// A marker table shows that a reload is unfinished, so that no agent applies the log to half a copy. The reload's own
 /// writes get GTIDs of this cluster, and are recorded as accepted, like accepted orphans.
 @NodeLoop
-final class SiteReload: NodeComponent {
-    let environment: NodeEnvironment
-    private unowned let bridge: BridgeDriver
+final class SiteReload: BridgeComponent {
+    let bridge: BridgeDriver
     private let timeouts: Timeouts
     private let job: Job
     /// Checks whether a reload may start automatically.
     private let startCheck: Job
     /// The writer of the latest attempt, which has its progress.
     private var writer: SiteCopyWriter?
-    private var orphanDirectory: String?
+    private var exportDirectory: String?
 
     private static let attemptsMax = 10
 
@@ -43,12 +42,11 @@ final class SiteReload: NodeComponent {
         var membership = Duration.seconds(30)
     }
 
-    init(_ environment: NodeEnvironment, _ bridge: BridgeDriver, timeouts: Timeouts = Timeouts()) {
-        self.environment = environment
+    init(_ bridge: BridgeDriver, timeouts: Timeouts = Timeouts()) {
         self.bridge = bridge
         self.timeouts = timeouts
-        job = environment.jobs.makeJob("site reload", backoff: timeouts.retry)
-        startCheck = environment.jobs.makeJob("the check for an empty site", backoff: .fixed(timeouts.startCheck))
+        job = bridge.jobs.makeJob("site reload", backoff: timeouts.retry)
+        startCheck = bridge.jobs.makeJob("the check for an empty site", backoff: .fixed(timeouts.startCheck))
     }
 
     var status: SiteReloadStatus {
@@ -60,7 +58,7 @@ final class SiteReload: NodeComponent {
         case .finished: report.state = .finished
         case .failed: report.state = .failed
         }
-        (report.step, report.failure, report.orphans) = (job.step, job.failure, orphanDirectory)
+        (report.step, report.failure, report.orphans) = (job.step, job.failure, exportDirectory)
         guard let progress = writer?.progress else { return report }
         (report.copiedBytes, report.receivedBytes) = (progress.writtenBytes, progress.receivedBytes)
         report.totalBytes = progress.header?.bytes ?? 0
@@ -85,12 +83,12 @@ final class SiteReload: NodeComponent {
     /// Starts a needed reload automatically if nothing can be lost: the site is empty, or a reload was interrupted.
     /// Called periodically.
     func runIfNeeded() {
-        if cluster.isLeftBehind, case .following = bridge.site.state {
+        if cluster.isLeftBehind, case .following = site.state {
             let reason = "the log no longer reaches back to what this site has. Run `wolfscale bridge reload` here"
-            bridge.site.reconciler.handle(.reload(reason: reason))
+            site.reconciler.handle(.reload(reason: reason))
         }
-        guard !job.isRunning, job.state != .failed, case .needsCopy = bridge.site.state, obstacle == nil,
-            let endpoint = bridge.site.chosen
+        guard !job.isRunning, job.state != .failed, case .needsCopy = site.state, obstacle == nil,
+            let endpoint = site.chosen
         else { return }
         startCheck.startIfDue { [self] in
             startCheck.postpone(by: timeouts.startCheck)
@@ -117,7 +115,7 @@ final class SiteReload: NodeComponent {
     }
 
     func begin() {
-        (writer, orphanDirectory, job.step) = (nil, nil, "beginning")
+        (writer, exportDirectory, job.step) = (nil, nil, "beginning")
         job.reset()
         job.start(attemptsMax: Self.attemptsMax, load) { [self] error in
             let attempt = job.consecutiveFailures
@@ -136,11 +134,11 @@ final class SiteReload: NodeComponent {
         logger.notice("loading the other site's data", metadata: ["from": "\(other.id)"])
         let exported = try await awaitExport()
         job.step = "fencing this site"
-        bridge.site.reconciler.handle(.reload(reason: "the data of \(other.id)'s site is being loaded"))
+        site.reconciler.handle(.reload(reason: "the data of \(other.id)'s site is being loaded"))
         let target = try await awaitCluster()
         try await target.fence()
         job.step = "looking for writes that only this site has"
-        if let orphans = try await exportOrphans(of: target, unless: exported) { orphanDirectory = orphans.directory }
+        if let orphans = try await exportOrphans(of: target, unless: exported) { exportDirectory = orphans.directory }
         // A node that has just started does not know the leader yet.
         try await clock.wait(upTo: timeouts.leader, pollingEvery: timeouts.poll) { cluster.leaderMember != nil }
         if cluster.divergedAt != nil {
@@ -148,7 +146,7 @@ final class SiteReload: NodeComponent {
             let held = target.isNew ? GTIDPosition() : try await target.endpoint.observe(inSync: true).binlogPosition
             try bridge.exporter.exportDivergedLog(unlessIn: held)
         }
-        if cluster.isLeftBehind || cluster.divergedAt != nil { try await bridge.consensus.restartLog() }
+        if cluster.isLeftBehind || cluster.divergedAt != nil { try await consensus.restartLog() }
         try await target.begin(above: lastOwnSequence(target))
         try await setGalera(target.identity(accepting: nil), waits: true)
         let position = try await fetch(from: other, into: target)
@@ -158,9 +156,9 @@ final class SiteReload: NodeComponent {
         // Accept the reload's own writes before replication starts, so that they do not count as orphans.
         let last = try await target.lastWrite()
         try await setGalera(target.identity(accepting: last), waits: true)
-        try await target.finish(at: position, domains: bridge.site.domains, with: last)
+        try await target.finish(at: position, domains: site.domains, with: last)
         // The reload has replaced whatever external sources had written to this site.
-        bridge.site.memory.foreignBaseline = nil
+        site.memory.foreignBaseline = nil
         bridge.retry()
         logger.notice("the other site's data is loaded", metadata: ["position": "\(position)"])
         history.record("site.reload", "finished, at \(position)")
@@ -170,7 +168,7 @@ final class SiteReload: NodeComponent {
     /// Waits until all nodes are ready, for example after a restart or a state transfer.
     private func awaitCluster() async throws -> SiteReloadTarget {
         while true {
-            do { return try await SiteReloadTarget.find(configuration, bridge) } catch let error as ServerControlError {
+            do { return try await SiteReloadTarget.find(bridge) } catch let error as ServerControlError {
                 job.step = "waiting: \(error)"
                 try await clock.sleep(for: timeouts.nodePoll)
             }
@@ -179,26 +177,26 @@ final class SiteReload: NodeComponent {
 
     /// The log's last sequence number in this cluster's GTID domain. New transactions must come after it.
     private func lastOwnSequence(_ target: SiteReloadTarget) async throws -> UInt64 {
-        try await bridge.site.position(through: cluster.last)[target.domain]?.sequence ?? 0
+        try await site.position(through: cluster.last)[target.domain]?.sequence ?? 0
     }
 
     /// Waits for the automatic export of a diverged site's orphans; nil if the site has not diverged.
     private func awaitExport() async throws -> OrphanExport? {
         try await clock.wait(upTo: timeouts.export, pollingEvery: timeouts.poll) {
-            guard case .diverged = bridge.site.state, bridge.exporter.latest == nil else { return true }
+            guard case .diverged = site.state, bridge.exporter.latest == nil else { return true }
             job.step = "exporting the writes that only this site has"
             return false
         }
-        guard case .diverged = bridge.site.state else { return nil }
+        guard case .diverged = site.state else { return nil }
         // An administrator may have written more since the first export.
-        if bridge.site.chosen != nil { _ = try await bridge.exporter.currentExport() }
+        if site.chosen != nil { _ = try await bridge.exporter.currentExport() }
         return bridge.exporter.latest
     }
 
     private func exportOrphans(of target: SiteReloadTarget, unless exported: OrphanExport?) async throws
         -> OrphanExport?
     {
-        let endpoint = bridge.site.chosen ?? target.endpoint
+        let endpoint = site.chosen ?? target.endpoint
         guard try await !IncompleteReloadMarker.isUnfinished(at: endpoint) else { return nil }
         if target.isNew {
             // A new cluster may have restarted its GTID sequence, so its GTIDs cannot be compared with the log.
@@ -218,10 +216,10 @@ final class SiteReload: NodeComponent {
         case .contained: return false
         case .needsCopy:
             // A site that lacks something may still hold writes that no other site has.
-            guard let domain = bridge.site.galeraIdentity?.domain, try await !Self.isEmpty(endpoint),
-                let own = try await bridge.site.observe(endpoint, inSync: true).binlogState.position[domain]
+            guard let domain = site.ownDomain, try await !Self.isEmpty(endpoint),
+                let own = try await site.observe(endpoint, inSync: true).binlogState.position[domain]
             else { return false }
-            return try await !bridge.site.position(through: cluster.committed).covers(own)
+            return try await !site.position(through: cluster.committed).covers(own)
         }
     }
 
@@ -234,9 +232,9 @@ final class SiteReload: NodeComponent {
 
     /// Whether the cluster wrote under GTIDs that the log has already.
     private func wasSetBack(_ endpoint: SiteEndpoint) async throws -> Bool {
-        guard let domain = bridge.site.galeraIdentity?.domain else { return false }
-        let seen = try await bridge.site.observe(endpoint, inSync: true)
-        let logged = try await bridge.site.position(through: cluster.committed)
+        guard let domain = site.ownDomain else { return false }
+        let seen = try await site.observe(endpoint, inSync: true)
+        let logged = try await site.position(through: cluster.committed)
         guard let own = seen.binlogState.position[domain], let last = logged[domain] else {
             return false
         }
@@ -246,8 +244,8 @@ final class SiteReload: NodeComponent {
     /// Waits until the log has every transaction of the copy. One that it lacks would look like an orphan of this site.
     private func awaitLog(_ position: GTIDPosition) async throws {
         while true {
-            let logged = try await bridge.site.position(through: cluster.committed)
-            if position.gtids.allSatisfy({ !bridge.site.domains.contains($0.domain) || logged.covers($0) }) {
+            let logged = try await site.position(through: cluster.committed)
+            if position.gtids.allSatisfy({ !site.domains.contains($0.domain) || logged.covers($0) }) {
                 return
             }
             try await clock.sleep(for: timeouts.poll)
@@ -272,7 +270,7 @@ final class SiteReload: NodeComponent {
             try await clock.sleep(for: timeouts.reconnect)
         }
         job.step = step
-        bridge.site.expected = galera
+        site.expected = galera
     }
 
     /// Asks the leader to record the identity. Returns nil on success, or the reason for a temporary failure.

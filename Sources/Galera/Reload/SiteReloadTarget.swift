@@ -15,7 +15,7 @@ struct SiteReloadTarget {
     let endpoint: SiteEndpoint
     /// All nodes of the cluster, starting with ``endpoint``.
     private let endpoints: [SiteEndpoint]
-    private let stateID: String
+    let stateID: String
     let domain: UInt32
 
     /// Whether the cluster's UUID differs from the one in the membership.
@@ -25,9 +25,7 @@ struct SiteReloadTarget {
 
     /// Probes the site's cluster, which may have been bootstrapped again. All nodes must answer, because Galera does
     /// not replicate every part of a reload.
-    static func find(_ configuration: Configuration, _ bridge: BridgeDriver) async throws
-        -> SiteReloadTarget
-    {
+    static func find(_ bridge: BridgeDriver) async throws -> SiteReloadTarget {
         var seen: [(endpoint: SiteEndpoint, observation: GaleraObservation)] = []
         for endpoint in bridge.site.endpoints {
             do {
@@ -90,13 +88,6 @@ struct SiteReloadTarget {
         return result
     }
 
-    /// The site's present identity under this cluster's UUID.
-    func renaming(_ known: GaleraIdentity) -> GaleraIdentity {
-        var identity = known
-        identity.stateID = stateID
-        return identity
-    }
-
     /// Fences all nodes, and removes the bridge's replication channel from them.
     func fence() async throws {
         let failures = await bridge.site.failures(at: endpoints) { endpoint in
@@ -126,7 +117,7 @@ struct SiteReloadTarget {
         } else {
             for endpoint in endpoints {
                 let seen = try await endpoint.observe(inSync: true)
-                state.advance(to: GTIDState(seen.binlogState.gtids.filter { $0.domain == domain }))
+                state.advance(to: seen.binlogState.restricted(to: [domain]))
             }
         }
         return GaleraIdentity(
@@ -156,9 +147,7 @@ struct SiteReloadTarget {
             where own.domain == domain || target[own.domain] != nil && !domains.contains(own.domain) {
                 target.advance(to: own)
             }
-            try await endpoint.control.run(deadline: .seconds(15)) { [target] session throws(SQLError) in
-                try session.query("SET GLOBAL gtid_slave_pos = '\(target)'")
-            }
+            try await endpoint.control.query("SET GLOBAL gtid_slave_pos = '\(target)'", deadline: .seconds(15))
         }
         // The marker's table stays, because dropping it would take another GTID.
         let number = try await endpoint.write(

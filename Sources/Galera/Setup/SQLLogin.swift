@@ -40,23 +40,9 @@ package struct SQLLogin: Sendable {
             connectTimeout: .seconds(1), initStatements: initStatements)
     }
 
-    /// How to read a node's binlog as the replica `serverID`, from the transaction after `start`.
-    func binlogSource(
-        at node: PeerAddress, serverID: UInt32, start: GTIDPosition, fragmentBytesMax: Int, logger: Logger
-    ) -> BinlogSource.Configuration {
-        var source = BinlogSource.Configuration(
-            address: .tcp(host: node.host, port: node.port),
-            credentials: Credentials(user: user, password: password ?? ""),
-            serverID: serverID, start: start, semiSync: false, fragmentBytesMax: fragmentBytesMax,
-            heartbeat: .milliseconds(500),
-            // The silence limit detects a connection that a firewall dropped. It is long, because the server needs a
-            // while to find the start position in a large binlog.
-            silenceMax: .seconds(60), connectTimeout: .seconds(3), logger: logger)
-        source.tls = tls?.capture
-        // Like libmariadb, each connection reloads the CA certificates.
-        if let tls, tls.sql.authorities != nil {
-            source.tls = (try? TLSContext(nil, trusting: tls.capture.trust, from: .v12)) ?? tls.capture
-        }
-        return source
+    /// The TLS context for a binlog connection. Like libmariadb, each connection reloads the CA certificates.
+    func makeCaptureTLS() -> TLSContext? {
+        guard let tls, tls.sql.authorities != nil else { return tls?.capture }
+        return (try? TLSContext(nil, trusting: tls.capture.trust, from: .v12)) ?? tls.capture
     }
 }

@@ -6,6 +6,7 @@ import NIOCore
 import NIOPosix
 import Orphans
 import Probes
+import Reconciler
 import ReplicatedLog
 import Replication
 
@@ -23,10 +24,7 @@ extension BridgeChannel {
         }
         guard let error = channel?["Last_SQL_Error"]?.shortened(to: 2_000), !error.isEmpty else { return nil }
         let held = try await site.channelStart(after: site.observe(endpoint, inSync: false).position)
-        let events = try await threads.runIfActive { [log = cluster.log] in
-            try Self.firstTransaction(after: held, in: log)
-        }
-        guard let events else {
+        guard let events = try await readLog({ try Self.firstTransaction(after: held, in: $0) }) else {
             return BridgeConflict(node: endpoint.name, error: error, transaction: nil, conflict: nil)
         }
         return try await runner.run { [node = endpoint.name] session throws(SQLError) in

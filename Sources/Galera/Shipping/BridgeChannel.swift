@@ -108,7 +108,7 @@ final class BridgeChannel: SiteComponent {
                     + "If the whole cluster was restored from an older backup: `wolfscale bridge retry`")
         }
         let start = try await site.channelStart(after: seen.position.restricted(to: site.domains))
-        let writers = try await threads.runIfActive { [log = cluster.log, committed = cluster.committed] in
+        let writers = try await readLog { [committed = cluster.committed] log in
             _ = try log.start(for: start)
             return try log.state(through: committed)
         }

@@ -2,6 +2,7 @@ import ClusterCore
 import NIOPosix
 import Platform
 import Probes
+import Reconciler
 import ReplicatedLog
 import Replication
 
@@ -30,11 +31,11 @@ final class SiteLogComparator: SiteComponent {
         let (baseline, known) = (membership.galeraBaseline.position, membership.galeraKnown.position)
         let committed = cluster.committed
         if sentAtMost.isEmpty { sentAtMost = try await site.position(through: committed) }
-        let (log, domains) = (cluster.log, site.domains)
+        let domains = site.domains
         let wasLastPrimary = site.lease.isRecorded || Self.wasLastPrimary(identity.number, membership, cluster.term)
         let wanted = try await site.position(through: lsn == .zero ? committed : lsn)
         let from = try await site.channelStart(after: seen.position)
-        return try await threads.runIfActive {
+        return try await readLog { log in
             let logged = try log.state(through: committed).position
             if let reason = Self.reloadReason(seen.position, baseline, logged, own: domain) {
                 return .needsCopy(reason: reason)
@@ -57,10 +58,7 @@ final class SiteLogComparator: SiteComponent {
                 orphans = orphans.filter { $0.domain != domain }
             }
             if !orphans.isEmpty { return .orphans(orphans.sorted { $0.sequence < $1.sequence }) }
-            do { _ = try log.start(for: from) } catch let error as WALError {
-                guard case .positionPurged = error else { throw error }
-                return .needsCopy(reason: "\(error)")
-            }
+            if case .failure(let error) = try log.retainedStart(for: from) { return .needsCopy(reason: "\(error)") }
             // This site is complete without the orphans that another site has accepted.
             return .contained(complete: seen.position.covers(Self.required(wanted, logged, baseline)))
         }

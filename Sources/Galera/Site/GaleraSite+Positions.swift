@@ -54,10 +54,18 @@ extension GaleraSite {
         BinlogRequirement(after: position, domains: domains.union(position.gtids.map(\.domain)))
     }
 
+    /// How to read a node's binlog as a replica, from the transaction after `start`.
     func binlogSource(_ endpoint: SiteEndpoint, after start: GTIDPosition) -> BinlogSource.Configuration {
-        login.binlogSource(
-            at: endpoint.address, serverID: CaptureServerID.of(identity.number), start: start,
-            fragmentBytesMax: configuration.wal.maxFragmentKB << 10, logger: logger)
+        var source = BinlogSource.Configuration(
+            address: .tcp(host: endpoint.address.host, port: endpoint.address.port),
+            credentials: Credentials(user: login.user, password: login.password ?? ""),
+            serverID: CaptureServerID.of(identity.number), start: start, semiSync: false,
+            fragmentBytesMax: configuration.wal.maxFragmentKB << 10, heartbeat: .milliseconds(500),
+            // The silence limit detects a connection that a firewall dropped. It is long, because the server needs a
+            // while to find the start position in a large binlog.
+            silenceMax: .seconds(60), connectTimeout: .seconds(3), logger: logger)
+        source.tls = login.makeCaptureTLS()
+        return source
     }
 
     /// Moves the cluster's GTID sequence past the log's. A cluster that was created from a copy starts at the donor's

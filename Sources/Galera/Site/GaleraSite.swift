@@ -45,10 +45,10 @@ final class GaleraSite: NodeComponent {
     private(set) var choice = EndpointChoice(id: nil, reason: "no endpoint has been probed yet")
     /// The cluster UUID and GTID domain that each node must report.
     var expected: GaleraIdentity?
-    var memory = PersistedSiteState() { didSet { if memory != oldValue { save(memory, as: Self.memoryKey) } } }
+    var memory = PersistedSiteState() { didSet { if memory != oldValue { saveState(memory, as: Self.memoryKey) } } }
     /// The primary site's scheduled events; nil if never reported. They are stored, since this site may be promoted.
     var events: SiteEventSchedulerState? {
-        didSet { if let events, events != oldValue { save(events, as: Self.eventsKey) } }
+        didSet { if let events, events != oldValue { saveState(events, as: Self.eventsKey) } }
     }
     /// The wrong settings that the last check of the nodes found.
     private(set) var settingFindings: [Check] = []
@@ -69,14 +69,10 @@ final class GaleraSite: NodeComponent {
         for endpoint in configuration.galera.endpoints {
             add(PeerAddress(host: endpoint.host, port: endpoint.port), weight: endpoint.weight, as: .configured)
         }
-        do { events = try history.store.load(SiteEventSchedulerState.self, Self.eventsKey) } catch {
-            logger.warning("cannot read which events are switched off", metadata: ["error": "\(error)"])
-        }
-        do { memory = try history.store.load(PersistedSiteState.self, Self.memoryKey) ?? PersistedSiteState() } catch {
-            logger.warning(
-                "cannot read the list of discovered Galera nodes; discovery starts again from [[galera.endpoint]]",
-                metadata: ["error": "\(error)"])
-        }
+        events = loadState(Self.eventsKey, "cannot read which events are switched off")
+        let warning: Logger.Message =
+            "cannot read the list of discovered Galera nodes; discovery starts again from [[galera.endpoint]]"
+        memory = loadState(Self.memoryKey, warning) ?? memory
     }
 
     var environment: NodeEnvironment { consensus.environment }
@@ -119,10 +115,6 @@ final class GaleraSite: NodeComponent {
         let endpoint = SiteEndpoint(address, weight: weight, origin: origin, in: self)
         allEndpoints.append(endpoint)
         if isPolling { poll(endpoint) }
-    }
-
-    private func save(_ value: some Encodable & Sendable, as key: String) {
-        history.later { try $0.save(value, as: key) }
     }
 
     // MARK: Polling

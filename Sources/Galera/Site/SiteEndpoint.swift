@@ -1,4 +1,5 @@
 import ClusterCore
+import DataTransfer
 import Jobs
 import MariaDBClient
 import Platform
@@ -100,12 +101,10 @@ final class SiteEndpoint {
     func removeChannel(deadline: Duration = .seconds(10)) async throws(SQLError) {
         let name = GaleraSite.channelName
         try await control.run(deadline: deadline) { session throws(SQLError) in
-            for statement in ["STOP SLAVE '\(name)'", "RESET SLAVE '\(name)' ALL"] {
-                do throws(SQLError) { try session.query(statement) } catch {
-                    // Error 1617 means that the channel does not exist. ER_SLAVE_NOT_RUNNING is only a warning.
-                    if error.errno != 1617 { throw error }
-                }
-            }
+            // Stopping a stopped channel causes only a warning, ER_SLAVE_NOT_RUNNING.
+            let noSuchChannel: UInt32 = 1617
+            try session.attempt("STOP SLAVE '\(name)'", tolerating: noSuchChannel)
+            try session.attempt("RESET SLAVE '\(name)' ALL", tolerating: noSuchChannel)
         }
     }
 
@@ -150,12 +149,9 @@ enum IncompleteReloadMarker {
     static let table = "mysql.wolfscale_reload"
 
     @NodeLoop static func isUnfinished(at endpoint: SiteEndpoint) async throws(SQLError) -> Bool {
-        do throws(SQLError) {
-            return try await endpoint.control.query("SELECT COUNT(*) FROM \(table)").scalar != "0"
-        } catch {
+        try await endpoint.control.run { session throws(SQLError) in
             // The marker table does not exist if the site was never reloaded.
-            if error.errno == 1146 { return false }
-            throw error
+            try session.rowsIfTableExists("SELECT COUNT(*) FROM \(table)").map { $0 != [["0"]] } ?? false
         }
     }
 }

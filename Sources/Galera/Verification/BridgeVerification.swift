@@ -15,9 +15,8 @@ import Verification
 /// The standby pauses its applier, and the primary opens a snapshot. The standby applies the log exactly through that
 /// snapshot's transaction, opens a snapshot too, and resumes. Then both snapshots are compared. (docs/decisions/0028)
 @NodeLoop
-final class BridgeVerification: VerificationBackend, NodeComponent {
-    let environment: NodeEnvironment
-    private unowned let bridge: BridgeDriver
+final class BridgeVerification: VerificationBackend, BridgeComponent {
+    let bridge: BridgeDriver
     /// Answers the primary site's requests while this site is a standby.
     let standby: StandbyVerification
     let verifier: Verifier
@@ -33,11 +32,10 @@ final class BridgeVerification: VerificationBackend, NodeComponent {
     private static let captureMax = Duration.seconds(5)
     private static let capturePoll = Duration.milliseconds(5)
 
-    init(_ environment: NodeEnvironment, _ bridge: BridgeDriver) {
-        self.environment = environment
+    init(_ bridge: BridgeDriver) {
         self.bridge = bridge
-        standby = StandbyVerification(bridge, clock: environment.clock)
-        verifier = Verifier(jobs: environment.jobs, clock: environment.clock)
+        standby = StandbyVerification(bridge)
+        verifier = Verifier(jobs: bridge.jobs, clock: bridge.clock)
     }
 
     func stop() {
@@ -52,7 +50,7 @@ final class BridgeVerification: VerificationBackend, NodeComponent {
                     "a bridge repairs no rows automatically; see /usr/share/doc/wolfscale/docs/verify.md"
             )
         }
-        guard case .sourcing(.running, _) = bridge.site.state, !cluster.otherSites.isEmpty else {
+        guard case .sourcing(.running, _) = site.state, !cluster.otherSites.isEmpty else {
             throw .unavailable(reason: "the bridge does not run; see `wolfscale status`", retryAfterSeconds: 5)
         }
         verifier.start { [self] in
@@ -93,11 +91,10 @@ final class BridgeVerification: VerificationBackend, NodeComponent {
     }
 
     private func openSnapshots(_ other: Member) async throws -> RowSnapshot {
-        guard case .sourcing(.running(let id), _) = bridge.site.state, let domain = bridge.site.galeraIdentity?.domain
-        else {
-            throw AgentError("this site does not send its transactions now (it is \(bridge.site.state.name))")
+        guard case .sourcing(.running(let id), _) = site.state, let domain = site.ownDomain else {
+            throw AgentError("this site does not send its transactions now (it is \(site.state.name))")
         }
-        let endpoint = bridge.site[id]
+        let endpoint = site[id]
         _ = try await ask(.hold, other)
         bridge.capture.separatesTransactions = true
         defer { bridge.capture.separatesTransactions = false }
@@ -306,10 +303,10 @@ extension BridgeVerification {
 
     private func pass(only: TableNameRange.Name?, with other: Member) async throws -> SiteDefinitionComparison.Findings
     {
-        guard case .sourcing(.running(let id), _) = bridge.site.state else {
-            throw AgentError("this site does not send its transactions now (it is \(bridge.site.state.name))")
+        guard case .sourcing(.running(let id), _) = site.state else {
+            throw AgentError("this site does not send its transactions now (it is \(site.state.name))")
         }
-        let primary = SiteDefinitionReader(bridge.site[id].login)
+        let primary = SiteDefinitionReader(site[id].login)
         defer { primary.close() }
         let comparison = SiteDefinitionComparison(primary: primary) { [self] request in
             try await ask(request, other, within: Self.definitionsTimeout)

@@ -6,9 +6,8 @@ import Replication
 
 /// The standby site's side of a verification: answers with checksums of its snapshot and of its definitions.
 @NodeLoop
-final class StandbyVerification {
-    private unowned let bridge: BridgeDriver
-    private let clock: any NodeClock
+final class StandbyVerification: BridgeComponent {
+    let bridge: BridgeDriver
     private var snapshot: RowSnapshot?
     private var release: ScheduledTimer?
     private var expiry: ScheduledTimer?
@@ -22,10 +21,7 @@ final class StandbyVerification {
     /// The number of rows that fit into a response frame. It exceeds ``partRows``, for rows that only the standby has.
     static let rowsListedMax = 700
 
-    init(_ bridge: BridgeDriver, clock: any NodeClock) {
-        self.bridge = bridge
-        self.clock = clock
-    }
+    init(_ bridge: BridgeDriver) { self.bridge = bridge }
 
     func answer(_ request: SiteComparisonRequest) async -> PeerAnswer {
         do {
@@ -53,27 +49,27 @@ final class StandbyVerification {
 
     private func pauseApplier() throws {
         close()
-        guard case .following(.running) = bridge.site.state else {
-            throw ServerControlError.wrongState("the site is \(bridge.site.state.name)")
+        guard case .following(.running) = site.state else {
+            throw ServerControlError.wrongState("the site is \(site.state.name)")
         }
-        bridge.consensus.relay.limit = bridge.consensus.relay.committed
+        consensus.relay.limit = consensus.relay.committed
         release = clock.schedule(at: clock.now + Self.holdMax) { [weak self] in self?.resumeApplier() }
     }
 
     private func resumeApplier() {
         release.take()?.cancel()
-        bridge.consensus.relay.limit = nil
+        consensus.relay.limit = nil
     }
 
     private func openSnapshot(through lsn: LSN, _ gtid: GTID) async throws {
-        guard let held = bridge.consensus.relay.limit, let holder = bridge.channel.holder else {
+        guard let held = consensus.relay.limit, let holder = bridge.channel.holder else {
             throw ServerControlError.wrongState("the site's applier is not paused")
         }
         defer { resumeApplier() }
-        bridge.consensus.relay.limit = max(held, lsn)
-        let endpoint = bridge.site[holder]
+        consensus.relay.limit = max(held, lsn)
+        let endpoint = site[holder]
         var applied = ""
-        while bridge.consensus.relay.limit != nil {
+        while consensus.relay.limit != nil {
             applied = try await endpoint.control.query("SELECT @@global.gtid_binlog_pos").scalar ?? ""
             if GTIDPosition(applied)?.covers(gtid) == true {
                 let opened = try await RowSnapshot(endpoint.login)
@@ -98,9 +94,9 @@ final class StandbyVerification {
 
     private func readDefinitions(_ request: SiteComparisonRequest) async throws -> [ChecksumResult] {
         guard let holder = bridge.channel.holder else {
-            throw ServerControlError.wrongState("the site is \(bridge.site.state.name)")
+            throw ServerControlError.wrongState("the site is \(site.state.name)")
         }
-        let definitions = SiteDefinitionReader(bridge.site[holder].login)
+        let definitions = SiteDefinitionReader(site[holder].login)
         defer { definitions.close() }
         return try await definitions.answer(request)
     }

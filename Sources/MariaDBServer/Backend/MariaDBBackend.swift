@@ -60,8 +60,8 @@ package final class MariaDBBackend: DatabaseBackend, DatabaseComponent {
         housekeeping = ServerHousekeeping(database)
         earlyStart = EarlyReplicaStart(driver)
         rebuild = Rebuild(leadership.consensus, driver)
-        copies = CopyServer(environment, driver)
-        verification = ReplicaVerification(environment, driver, permits)
+        copies = CopyServer(driver)
+        verification = ReplicaVerification(driver, permits)
 
         database.reconciler.executor = self
         capture.onDefinition = { [verification] in verification.noteDDL($0) }

@@ -24,23 +24,10 @@ package final class CopyDonor: Sendable {
         var version: String
         /// Whether clients write to this database.
         var isPrimary: Bool
-        /// Whether the copy is spooled to a file, so that `mariadb-backup` never waits for the receiver.
-        var isSpooled: Bool
+        /// Spools a follower's copy to a file like a leader's, so that `mariadb-backup` never waits for the receiver.
+        var isSpooled = false
         /// Finds the binlog position of a follower's copy; nil on a leader.
         var binlog: DonorBinlog?
-
-        init(
-            program: String, optionFile: String, dataDirectory: String, workDirectory: String, version: String,
-            isPrimary: Bool
-        ) {
-            self.program = program
-            self.optionFile = optionFile
-            self.dataDirectory = dataDirectory
-            self.workDirectory = workDirectory
-            self.version = version
-            self.isPrimary = isPrimary
-            isSpooled = isPrimary
-        }
     }
 
     private struct State {
@@ -126,7 +113,7 @@ package final class CopyDonor: Sendable {
     {
         var status: Int32?
         defer { if let child = state.withLock({ $0.child.take() }), status == nil { ChildProcess.killAndReap(child) } }
-        if source.isSpooled {
+        if source.isPrimary || source.isSpooled {
             let free = try DiskSpace(of: source.workDirectory).availableBytes
             guard free > dataBytes + dataBytes / 10 else {
                 throw CopyError(

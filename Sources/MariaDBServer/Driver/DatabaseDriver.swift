@@ -7,9 +7,8 @@ import Replication
 
 /// Starts, stops and monitors the local server's process. Rebuilds and verifications reach the database through it.
 @NodeLoop
-package final class DatabaseDriver: DatabaseComponent, LogApplier {
+final class DatabaseDriver: DatabaseComponent, LogApplier {
     let database: LocalDatabase
-    nonisolated let server: any DatabaseServer
     let inspector: GTIDHistoryInspector
     let exporter: OrphanExporter
     let health: DatabaseHealth
@@ -28,15 +27,13 @@ package final class DatabaseDriver: DatabaseComponent, LogApplier {
 
     init(_ database: LocalDatabase) {
         self.database = database
-        server = database.server
         inspector = GTIDHistoryInspector(database)
         exporter = OrphanExporter(inspector)
         health = DatabaseHealth(inspector)
     }
 
-    package var environment: NodeEnvironment { database.environment }
     var isPrimary: Bool { role.state.serving == .primary }
-    package var appliedLSN: LSN { isPrimary ? cluster.committed : monitor?.applied ?? .zero }
+    var appliedLSN: LSN { isPrimary ? cluster.committed : monitor?.applied ?? .zero }
 
     // MARK: Starting and stopping
 
@@ -158,7 +155,6 @@ package final class DatabaseDriver: DatabaseComponent, LogApplier {
     var damage: String? { health.damage }
     var stoppedAt: String? { health.stoppedAt }
     var hasExported: Bool { exporter.hasExported }
-    func found(_ damage: Damage) { health.found(damage) }
     func exportOrphans() async throws { try await exporter.export() }
 
     /// Why the database's content cannot be relied on; nil while it works, or may still pass its inspection.
@@ -179,4 +175,14 @@ package final class DatabaseDriver: DatabaseComponent, LogApplier {
         inspector.isTrusted = true
         handle(.trusted)
     }
+}
+
+/// A component that works on the local server through its ``DatabaseDriver``.
+@NodeLoop
+protocol DriverComponent: DatabaseComponent {
+    var driver: DatabaseDriver { get }
+}
+
+extension DriverComponent {
+    var database: LocalDatabase { driver.database }
 }

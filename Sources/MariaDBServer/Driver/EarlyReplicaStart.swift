@@ -6,12 +6,10 @@ import Replication
 
 /// Lets a replica start to apply a long backlog while the log is still arriving.
 ///
-/// Only the complete log can advanceCrashSafePosition that a database has orphans, but a prefix can
-/// advanceCrashSafePosition that it has none.
+/// Only the complete log can prove that a database has orphans, but a prefix can prove that it has none.
 @NodeLoop
-final class EarlyReplicaStart: DatabaseComponent {
-    private let driver: DatabaseDriver
-    var database: LocalDatabase { driver.database }
+final class EarlyReplicaStart: DriverComponent {
+    let driver: DatabaseDriver
     private lazy var job = jobs.makeJob("comparing the database with a partial log")
     private var committed: LSN
     private var hasStarted = false

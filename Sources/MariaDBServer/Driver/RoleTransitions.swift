@@ -6,13 +6,14 @@ import MariaDBWire
 import NIOCore
 import Platform
 import Probes
+import Reconciler
 import ReplicatedLog
 import Replication
 
 /// The steps that promote the local server to primary (I3) and demote it to replica, in the order in which they run.
 @NodeLoop
-final class RoleTransitions: DatabaseComponent {
-    private let driver: DatabaseDriver
+final class RoleTransitions: DriverComponent {
+    let driver: DatabaseDriver
     private let relayPort: Int
     private let relayCredentials: Credentials
     /// Replica channels that an administrator set up on the primary, and that are stopped during a switchover.
@@ -25,7 +26,6 @@ final class RoleTransitions: DatabaseComponent {
         (relayPort, relayCredentials) = (relayServer.localPort, relayServer.credentials)
     }
 
-    var database: LocalDatabase { driver.database }
     private var inspector: GTIDHistoryInspector { driver.inspector }
 
     // MARK: Promotion
@@ -46,7 +46,7 @@ final class RoleTransitions: DatabaseComponent {
             let now = try await control.observe().slavePosition
             // A client's open transaction or lock can hold up the replica channel, and with it all writes of the
             // cluster.
-            if now == last, try await control.waitsForLock() {
+            if now == last, try await control.runner.run(DatabaseProbe.applierWaitsForLock) {
                 logger.notice(
                     "disconnecting this follower's clients: their locks keep it from taking over as leader")
                 try await control.disconnectClients()

@@ -4,6 +4,7 @@ import Logging
 import MariaDBClient
 import Platform
 import Probes
+import Reconciler
 import ReplicatedLog
 import Replication
 
@@ -50,9 +51,7 @@ final class ApplierMonitor: DatabaseComponent {
     ///
     /// - Parameter isStuck: Whether the replica is behind, and has applied nothing since the last poll.
     func checkLocks(isStuck: Bool, _ runner: SQLRunner) async throws {
-        guard isStuck,
-            try await runner.run({ session throws(SQLError) in try DatabaseProbe.applierWaitsForLock(session) })
-        else { return blockedSince = nil }
+        guard isStuck, try await runner.run(DatabaseProbe.applierWaitsForLock) else { return blockedSince = nil }
         let waited = clock.now - (blockedSince ?? clock.now)
         blockedSince = blockedSince ?? clock.now
         let limit = Duration.seconds(configuration.replication.maxApplyBlockSeconds)
@@ -100,5 +99,4 @@ final class ApplierMonitor: DatabaseComponent {
         }
         return disconnected
     }
-
 }

@@ -74,9 +74,8 @@ final class CommitMonitor: DatabaseComponent {
         unacknowledged = count
     }
 
-    /// Whether commits wait although the agent has acknowledged everything. A heartbeat must first
-    /// advanceCrashSafePosition that the server has nothing more to send, because a large transaction's first byte can
-    /// take a while.
+    /// Whether commits wait although the agent has acknowledged everything. A heartbeat must first prove that the
+    /// server has nothing more to send, because a large transaction's first byte can take a while.
     func hasLostAck(_ seen: DatabaseObservation) -> Bool {
         guard seen.semiSync.waitingSessions > 0, capture.isIdle, !capture.isHeld, cluster.mayConfirm else {
             lostAckSuspectedAt = nil

@@ -4,6 +4,7 @@ import Logging
 import MariaDBClient
 import Platform
 import Probes
+import Reconciler
 import ReplicatedLog
 import Replication
 

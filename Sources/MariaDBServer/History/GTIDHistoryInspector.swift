@@ -3,6 +3,7 @@ import Logging
 import NIOPosix
 import Platform
 import Probes
+import Reconciler
 import ReplicatedLog
 import Replication
 
@@ -114,10 +115,7 @@ final class GTIDHistoryInspector: DatabaseComponent {
                 }
             }
             if !orphans.isEmpty { return .orphans(Array(Set(orphans)).sorted { $0.sequence < $1.sequence }) }
-            do {
-                _ = try log.start(for: seen.position)
-            } catch let error as WALError {
-                guard case .positionPurged = error else { throw error }
+            if case .failure(let error) = try log.retainedStart(for: seen.position) {
                 return .purged(reason: "\(error)")
             }
             return .contained
@@ -126,7 +124,7 @@ final class GTIDHistoryInspector: DatabaseComponent {
         return found
     }
 
-    // MARK: IntegrityDoubt and trust
+    // MARK: Doubt and trust
 
     /// Records `doubt`, and returns an inspection result after which the database must be rebuilt or trusted.
     private func needsCopy(_ doubt: IntegrityDoubt, _ reason: String) -> HistoryComparison {
@@ -206,5 +204,4 @@ final class GTIDHistoryInspector: DatabaseComponent {
         }
         if isRecorded { binlogFailure = .onPrimary }
     }
-
 }

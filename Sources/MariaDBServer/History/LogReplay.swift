@@ -5,6 +5,7 @@ import MariaDBClient
 import MariaDBWire
 import NIOCore
 import Platform
+import Reconciler
 import ReplicatedLog
 
 /// Replays transactions from the log on a server that may have lost them in a crash. Binary logging is off, because the

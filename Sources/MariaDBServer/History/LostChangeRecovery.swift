@@ -3,8 +3,10 @@ import Logging
 import MariaDBClient
 import MariaDBWire
 import NIOPosix
+import Orphans
 import Platform
 import Probes
+import Reconciler
 import ReplicatedLog
 import Replication
 
@@ -57,7 +59,7 @@ final class LostChangeRecovery: DatabaseComponent {
             await records.drain()
             let replay = LogReplay(
                 server: server.administration, log: cluster.log, places: doubt.places,
-                directory: database.orphanDirectory + ".repeated")
+                directory: orphanDirectory + ".repeated")
             do {
                 if isTrusted {
                     for error in try await threads.runIfActive({ try replay.runBestEffort(repairs) }) {
@@ -131,21 +133,12 @@ final class LostChangeRecovery: DatabaseComponent {
 }
 
 extension Log {
-    /// The latest entry that holds one of the GTIDs of `position`; zero if the log has none of them.
-    func lastLSN(of position: GTIDPosition) throws -> LSN {
-        try position.gtids.compactMap { try locate($0) }.max() ?? .zero
-    }
-
     /// Calls `body` for each transaction after `start` and through `end`; for a large one, with its first fragment. If
     /// `start` has been purged, begins with the oldest retained transaction.
     func forEachTransaction(
         after start: GTIDPosition, through end: GTIDPosition, _ body: (Entry, LSN) throws -> Void
     ) throws {
-        var next: LSN
-        do throws(WALError) { next = try self.start(for: start) } catch {
-            guard case .positionPurged = error else { throw error }
-            next = first
-        }
+        var next = if case .success(let lsn) = try retainedStart(for: start) { lsn } else { first }
         let last = try lastLSN(of: end)
         while next <= last {
             for batch in try read(from: next, bytesMax: 1 << 20) where next <= last {
@@ -217,8 +210,7 @@ extension DatabaseControl {
         try await runner.run { session throws(SQLError) in
             try session.query("SET SESSION sql_log_bin = 0")
             for table in tables {
-                try session.query(
-                    "DROP TABLE IF EXISTS \(SQLSession.quoted(table.schema)).\(SQLSession.quoted(table.name))")
+                try session.query("DROP TABLE IF EXISTS \(table.inBackticks)")
             }
             try session.query("SET SESSION sql_log_bin = 1")
         }

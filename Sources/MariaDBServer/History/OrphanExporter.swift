@@ -5,6 +5,7 @@ import MariaDBWire
 import NIOPosix
 import Orphans
 import Platform
+import Reconciler
 import ReplicatedLog
 import Replication
 
@@ -39,7 +40,7 @@ final class OrphanExporter: DatabaseComponent {
     }
 
     func export() async throws {
-        let directory = OrphanFolder.newDirectory(in: database.orphanDirectory, at: clock.date)
+        let directory = OrphanFolder.newDirectory(in: orphanDirectory, at: clock.date)
         do { latest = try await write(to: directory) } catch {
             // Clean up after the failed export. `rmdir` removes the directory only if it is empty.
             rmdir(directory)

@@ -2,6 +2,7 @@ import ClusterCore
 import MariaDBWire
 import Platform
 import Probes
+import Reconciler
 import ReplicatedLog
 import Replication
 
@@ -35,7 +36,7 @@ final class SkippedTransactionDetector: DatabaseComponent {
         // search the binlog for the gap.
         if !before.isAllLogged {
             var early = mark
-            early.applied = before.binlogPosition
+            early.applied = GTIDState(before.binlogPosition.gtids)
             if let skipped = try await gap(since: early, through: before.slavePosition, ignoringUnlogged: true) {
                 early.isSuspect = true
                 replicaCheckpoint = early
@@ -104,7 +105,7 @@ final class SkippedTransactionDetector: DatabaseComponent {
             // it at any moment.
             if let unknown = try applied.gtids.first(where: { try !log.contains($0) }) { return unknown }
             return try log.firstTransaction(
-                after: mark.applied, through: applied, missingIn: held, ignoringUnlogged: ignoringUnlogged)
+                after: mark.applied.position, through: applied, missingIn: held, ignoringUnlogged: ignoringUnlogged)
         }
     }
 }
@@ -122,11 +123,7 @@ extension Log {
     func firstTransaction(
         after start: GTIDPosition, through end: GTIDPosition, missingIn held: Set<GTID>, ignoringUnlogged: Bool = false
     ) throws(WALError) -> GTID? {
-        var next: LSN
-        do throws(WALError) { next = try self.start(for: start) } catch {
-            if case .positionPurged = error { return nil }
-            throw error
-        }
+        guard case .success(var next) = try retainedStart(for: start) else { return nil }
         while true {
             let headers = try headers(from: next, limit: 256)
             guard let last = headers.last?.last else { return nil }

@@ -9,9 +9,8 @@ import WANLink
 
 /// Serves copies of this node's database to other members and to backups, one at a time.
 @NodeLoop
-final class CopyServer: NodeComponent {
-    let environment: NodeEnvironment
-    private let driver: DatabaseDriver
+final class CopyServer: DriverComponent {
+    let driver: DatabaseDriver
     private var donor: CopyDonor?
     private let sending: Job
     /// Set after DDL on a non-InnoDB table has invalidated a copy. Later copies tolerate such DDL, or they might be
@@ -22,10 +21,9 @@ final class CopyServer: NodeComponent {
     private static let pollInterval = Duration.seconds(1)
     private static let flushTimeout = Duration.seconds(10)
 
-    init(_ environment: NodeEnvironment, _ driver: DatabaseDriver) {
-        self.environment = environment
+    init(_ driver: DatabaseDriver) {
         self.driver = driver
-        sending = environment.jobs.makeJob("sending a copy")
+        sending = driver.jobs.makeJob("sending a copy")
     }
 
     /// - Parameter isSpooled: The copy goes to this host's disk first, so that its receiver may be slow.
@@ -43,7 +41,7 @@ final class CopyServer: NodeComponent {
                     donor.refuse("\(error)")
                     throw error
                 }
-                prepared.isSpooled = prepared.isSpooled || isSpooled
+                prepared.isSpooled = isSpooled
                 logger.notice("sending a copy of the database", metadata: ["to": "\(id)"])
                 try await BlockingThread.run("copy") { [prepared, acceptsChanges] in
                     try donor.send(prepared, as: request, acceptsChanges: acceptsChanges)
@@ -65,10 +63,10 @@ final class CopyServer: NodeComponent {
         while driver.damage == nil, try await !driver.waitUntilApplied(request.through, within: Self.pollInterval) {
             guard clock.now < deadline else { throw CopyError("the donor's database is too far behind the log") }
         }
-        do { try await DirtyPageFlusher.write(driver.server.administration, within: Self.flushTimeout) } catch {
+        do { try await DirtyPageFlusher.write(server.administration, within: Self.flushTimeout) } catch {
             logger.debug("cannot flush dirty pages before the copy", metadata: ["error": "\(error)"])
         }
-        switch driver.role.state {
+        switch role.state {
         case .primary, .replica:
             // The requesting member may not know yet that this database is damaged, and would copy the wrong rows.
             if let damage = driver.damage {
@@ -76,12 +74,12 @@ final class CopyServer: NodeComponent {
                     "the database of \(identity.nodeID) is damaged, too, and waits for a copy (\(damage)). Another member is asked"
                 )
             }
-            var source = try driver.server.copySource(isPrimary: driver.isPrimary)
+            var source = try server.copySource(isPrimary: driver.isPrimary)
             if !driver.isPrimary {
-                source.binlog = DonorBinlog(server: driver.server.administration, log: cluster.log)
+                source.binlog = DonorBinlog(server: server.administration, log: cluster.log)
             }
             return source
-        default: throw CopyError("the donor's database is \(driver.role.state.name)")
+        default: throw CopyError("the donor's database is \(role.state.name)")
         }
     }
 

@@ -155,7 +155,7 @@ final class Rebuild: NodeComponent {
         }
         // The copy must reach this entry, because only the entries after it are sure to be in the local log.
         let lsn = cluster.committed
-        let receiver = try database.copyReceiver()
+        let receiver = try database.files.copyReceiver()
         transfer.withLock { $0 = RebuildProgress(donor: donor.id) }
         hasDonorBegun = false
         let isRetry = hasStoppedServer
@@ -203,7 +203,7 @@ final class Rebuild: NodeComponent {
     private func install(
         from donor: Member, with receiver: CopyReceiver, through lsn: LSN, stop: @NodeLoop () async throws -> Void
     ) async throws {
-        let stream = CopyChannelReader()
+        let (stream, files) = (CopyChannelReader(), database.files)
         let channel = try await peers.transport.openCopy(from: donor.number, handler: stream)
         defer { channel.close(promise: nil) }
         let request = CopyRequest(through: lsn, bytesPerSecondMax: requested?.bytesPerSecondMax)
@@ -211,11 +211,11 @@ final class Rebuild: NodeComponent {
         try await withTaskCancellationHandler {
             let beginning = try await BlockingThread.run("copy") { try receiver.begin(from: stream) }
             hasDonorBegun = true
-            try await BlockingThread.run("copy") { try self.database.check(beginning) }
+            try await BlockingThread.run("copy") { try files.check(beginning) }
             try await stop()
             hasStoppedServer = true
             try await BlockingThread.run("copy") { [self, clock] in
-                try database.makeRoom(for: beginning)
+                try files.makeRoom(for: beginning)
                 transfer.withLock { $0?.begin(beginning.dataBytes) }
                 try receiver.receive(
                     from: stream, progress: { bytes in transfer.withLock { $0?.copied(bytes, at: clock.now) } },
@@ -225,7 +225,7 @@ final class Rebuild: NodeComponent {
             channel.close(promise: nil)
         }
         try Task.checkCancellation()
-        try await BlockingThread.run("copy") { try self.database.finishReplacing() }
+        try await BlockingThread.run("copy") { try files.finishReplacing() }
     }
 
     // MARK: After an attempt
@@ -253,8 +253,8 @@ final class Rebuild: NodeComponent {
             database.appliedLSN >= cluster.committed, cluster.committed > .zero
         else { return }
         mayHaveOldData = false
-        cleanup.start {
-            try await BlockingThread.run("copy") { try self.database.removeReplaced() }
+        cleanup.start { [files = database.files] in
+            try await BlockingThread.run("copy") { try files.removeReplaced() }
         } onFailure: {
             self.logger.warning("cannot remove the database that was replaced", metadata: ["error": "\($0)"])
         }

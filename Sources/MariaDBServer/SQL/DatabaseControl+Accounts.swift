@@ -2,6 +2,7 @@ import Glibc
 import Logging
 import MariaDBClient
 import Probes
+import Reconciler
 
 /// Creates the application's account, and checks its privileges.
 extension DatabaseControl {

@@ -32,10 +32,6 @@ package struct DatabaseControl: Sendable {
         return channel.io == .stopped || !channel.isApplying ? "somebody has stopped the replica channel" : nil
     }
 
-    func waitsForLock() async throws -> Bool {
-        try await runner.run(DatabaseProbe.applierWaitsForLock)
-    }
-
     func unfollow() async throws {
         try await runner.run(deadline: .seconds(30)) { session throws(SQLError) in
             try session.query("STOP SLAVE")
@@ -243,16 +239,4 @@ enum ServerErrno {
     static let lockWaitTimeout: UInt32 = 1205
     /// XAER_RMFAIL: the statement is not allowed in the XA transaction's current state.
     static let wrongXAState: UInt32 = 1399
-}
-
-extension SQLSession {
-    /// Runs a statement, and returns false instead of throwing if it fails with `errno`.
-    @discardableResult
-    func attempt(_ statement: String, tolerating errno: UInt32) throws(SQLError) -> Bool {
-        do throws(SQLError) { try query(statement) } catch {
-            guard error.errno == errno else { throw error }
-            return false
-        }
-        return true
-    }
 }

@@ -5,7 +5,7 @@ import NIOPosix
 
 /// A MariaDB server under the agent's control, run either by the agent (``ManagedServer``) or by the administrator
 /// (``AttachedServer``).
-package protocol DatabaseServer: Sendable {
+package protocol DatabaseServer: ReplaceableDataDirectory {
     /// How the agent logs in for administration.
     var administration: SQLConfiguration { get }
 
@@ -25,10 +25,12 @@ package protocol DatabaseServer: Sendable {
     /// Whether the event scheduler runs while this server is the primary.
     var runsEvents: Bool { get }
 
-    // MARK: Copies
-
     /// What `mariadb-backup` needs to copy this server while it runs.
     func copySource(isPrimary: Bool) throws -> CopyDonor.Source
+}
+
+/// The steps that replace a server's data directory with a copy. All of them block.
+package protocol ReplaceableDataDirectory: Sendable {
     /// A receiver that stores a copy of another member's data beside this server's data directory.
     func copyReceiver() throws -> CopyReceiver
     /// Throws if this host cannot use or store the copy. Called while the server still runs.

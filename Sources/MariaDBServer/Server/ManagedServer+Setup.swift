@@ -147,7 +147,8 @@ extension ManagedServer {
             logger.notice(
                 "mariadb-upgrade is adapting the system tables to MariaDB \(running.series)",
                 metadata: ["from": "\(done?.description ?? "unknown")"])
-            try writeLogin()
+            let options = "[client]\nuser=\(AgentAccount.name)\npassword=\(account.password)\nsocket=\(paths.socket)\n"
+            try DurableFile.write(options, to: paths.upgradeOptionFile)
             let (program, login) = (try ServerProgram.require("mariadb-upgrade"), paths.upgradeOptionFile)
             _ = try await BlockingThread.run("upgrade") {
                 try ServerProgram.run(program, ["--defaults-file=" + login, "--silent"])
@@ -174,10 +175,5 @@ extension ManagedServer {
             guard let row, row.dropFirst() == ["1", "0"] else { return nil }
             return row[0].flatMap { ServerVersion($0) }
         }
-    }
-
-    private func writeLogin() throws {
-        let text = "[client]\nuser=\(AgentAccount.name)\npassword=\(account.password)\nsocket=\(paths.socket)\n"
-        try DurableFile.write(text, to: paths.upgradeOptionFile)
     }
 }

@@ -108,8 +108,7 @@ package final class ServerProcess: RunningServer {
         }
         let waiters = state.withLock { state in
             state.ended = true
-            defer { state.waiters = [] }
-            return state.waiters
+            return exchange(&state.waiters, with: [])
         }
         for waiter in waiters { waiter.resume() }
     }

@@ -76,7 +76,6 @@ final class LocalDatabase: NodeComponent {
     }
 
     var paths: ServerPaths { ServerPaths(dataDirectory: configuration.node.dataDirectory) }
-    var orphanDirectory: String { paths.dataDirectory + "/orphans" }
 
     /// The server's stable role; nil during a role change.
     var serverRole: ServerRoleRequirements.ServerRole? {
@@ -121,11 +120,6 @@ extension DatabaseComponent {
     func requireControl() throws(ServerControlError) -> DatabaseControl {
         guard let control else { throw .wrongState("the server is not running") }
         return control
-    }
-
-    /// Reads the replicated log on a pool thread.
-    func readLog<Value: Sendable>(_ body: @escaping @Sendable (Log) throws -> Value) async throws -> Value {
-        try await threads.runIfActive { [log = cluster.log] in try body(log) }
     }
 }
 

@@ -3,13 +3,13 @@ import Foundation
 import Logging
 import Platform
 import Probes
+import Reconciler
 import Replication
 
 /// The facts about the local database that the agent persists across its own restarts.
 @NodeLoop
-package final class PersistedDatabaseState {
-    private let history: EventHistory
-    private let logger: Logger
+package final class PersistedDatabaseState: NodeComponent {
+    package let environment: NodeEnvironment
     private var applied = AppliedPosition()
     /// The persisted ``ReplicaCheckpoint``, so that skipped transactions are still detected after an agent restart.
     private(set) var replicaCheckpoint: ReplicaCheckpoint?
@@ -18,7 +18,7 @@ package final class PersistedDatabaseState {
     private(set) var disabledEvents: [String]?
     /// The tables that ``LogReplay`` is filling, or was filling when it was interrupted.
     var halfFilledTables: [TableName] = [] {
-        didSet { save(halfFilledTables.isEmpty ? nil : halfFilledTables, as: Self.halfFilledKey) }
+        didSet { saveState(halfFilledTables.isEmpty ? nil : halfFilledTables, as: Self.halfFilledKey) }
     }
 
     enum ContentFlag: String, Codable, Sendable {
@@ -33,19 +33,19 @@ package final class PersistedDatabaseState {
     }
 
     /// The flags are cleared when the database is found to match the log, or is replaced.
-    var flags: Set<ContentFlag> = [] { didSet { if flags != oldValue { save(flags, as: Self.flagsKey) } } }
+    var flags: Set<ContentFlag> = [] { didSet { if flags != oldValue { saveState(flags, as: Self.flagsKey) } } }
 
     /// The latest DDL checkpoint; nil unless the database has been a primary since it was last compared with the log.
     var ddlCheckpoint: DDLCheckpoint? {
-        didSet { if ddlCheckpoint != nil || oldValue != nil { save(ddlCheckpoint, as: Self.ddlCheckpointKey) } }
+        didSet { if ddlCheckpoint != nil || oldValue != nil { saveState(ddlCheckpoint, as: Self.ddlCheckpointKey) } }
     }
 
     /// The damaged objects that have already caused a rebuild. Persists ``DamageList/replacedFor``.
-    var replacedForDamage: [String: Date] = [:] { didSet { save(replacedForDamage, as: Self.damageKey) } }
+    var replacedForDamage: [String: Date] = [:] { didSet { saveState(replacedForDamage, as: Self.damageKey) } }
 
     /// The LSN at which the cluster last accepted a database of doubtful integrity, which may have differed from the
     /// log.
-    var trustedAt: LSN? { didSet { if trustedAt != oldValue { save(trustedAt, as: Self.trustKey) } } }
+    var trustedAt: LSN? { didSet { if trustedAt != oldValue { saveState(trustedAt, as: Self.trustKey) } } }
 
     private static let trustKey = "trusted_at"
     private static let ddlCheckpointKey = "ddl_checkpoint"
@@ -56,19 +56,20 @@ package final class PersistedDatabaseState {
     private static let halfFilledKey = "half_filled_tables"
 
     init(_ environment: NodeEnvironment) {
-        history = environment.history
-        logger = environment.logger
-        applied = read("cannot read the database's applied position") { try $0.loadApplied() } ?? AppliedPosition()
-        replicaCheckpoint = load(
+        self.environment = environment
+        do { applied = try history.store.loadApplied() } catch {
+            logger.warning("cannot read the database's applied position", metadata: ["error": "\(error)"])
+        }
+        replicaCheckpoint = loadState(
             Self.replicaCheckpointKey,
             "this follower may have missed writes while its agent was down: run `wolfscale verify` to compare its rows")
-        replicaCheckpoint?.madeAt = environment.clock.now
-        disabledEvents = load(Self.eventsKey, "cannot read which events are switched off")
-        halfFilledTables = load(Self.halfFilledKey, "cannot read which tables were being filled") ?? []
-        ddlCheckpoint = load(Self.ddlCheckpointKey, "cannot read the last DDL checkpoint")
-        trustedAt = load(Self.trustKey, "cannot read when a database was last trusted")
-        flags = load(Self.flagsKey, "cannot read the flags of the database") ?? []
-        replacedForDamage = load(Self.damageKey, "cannot read which damage was repaired") ?? [:]
+        replicaCheckpoint?.madeAt = clock.now
+        disabledEvents = loadState(Self.eventsKey, "cannot read which events are switched off")
+        halfFilledTables = loadState(Self.halfFilledKey, "cannot read which tables were being filled") ?? []
+        ddlCheckpoint = loadState(Self.ddlCheckpointKey, "cannot read the last DDL checkpoint")
+        trustedAt = loadState(Self.trustKey, "cannot read when a database was last trusted")
+        flags = loadState(Self.flagsKey, "cannot read the flags of the database") ?? []
+        replacedForDamage = loadState(Self.damageKey, "cannot read which damage was repaired") ?? [:]
     }
 
     /// A GTID position that the database reached so long ago that no crash can have lost it.
@@ -109,7 +110,7 @@ package final class PersistedDatabaseState {
     func remember(disabledEvents events: [String]) {
         guard events != disabledEvents else { return }
         disabledEvents = events
-        save(events, as: Self.eventsKey)
+        saveState(events, as: Self.eventsKey)
     }
 
     /// Seeds the disabled scheduled events of a new cluster made from existing data. Its first leader enables all
@@ -117,60 +118,27 @@ package final class PersistedDatabaseState {
     package nonisolated static func begin(in store: StateStore, disabledEvents: [String]) throws {
         try store.save(disabledEvents, as: eventsKey)
     }
-
-    private func save(_ value: (some Encodable & Sendable)?, as key: String) {
-        history.later { try $0.save(value, as: key) }
-    }
-
-    private func load<Value: Codable>(_ key: String, _ warning: Logger.Message) -> Value? {
-        read(warning) { try $0.load(Value.self, key) }
-    }
-
-    private func read<Value>(_ warning: Logger.Message, _ load: (StateStore) throws -> Value?) -> Value? {
-        do { return try load(history.store) } catch {
-            logger.warning(warning, metadata: ["error": "\(error)"])
-            return nil
-        }
-    }
 }
 
 /// A checkpoint up to which the replica channel is known to have skipped nothing: only the agent had started it, and
 /// the database had every transaction through `applied`.
-struct ReplicaCheckpoint: Equatable, Sendable {
+struct ReplicaCheckpoint: Codable, Equatable, Sendable {
     /// The server's count of START SLAVE statements at the checkpoint.
-    var starts: UInt64
-    var applied: GTIDPosition
+    var starts: UInt64 = 0
+    var applied: GTIDState
     /// The binlog coordinates from which all transactions after `applied` are logged.
     var place: BinlogCoordinates
     var madeAt = ClusterCore.Instant.zero
     /// Whether later transactions may have been skipped, whatever the server reports. True for a checkpoint from an
     /// earlier run of the agent, or if the channel started at the wrong position.
-    var isSuspect = false
+    var isSuspect = true
+
+    private enum CodingKeys: CodingKey { case applied, place }
 
     /// - Parameter seen: An observation made after `place` was read. The server logs a transaction before it commits
     ///   it, so one before `place` may have been in the binlog only.
     init(place: BinlogCoordinates, _ seen: DatabaseObservation, at now: ClusterCore.Instant) {
-        madeAt = now
-        (starts, applied, self.place) = (seen.channelStarts, seen.position, place)
-    }
-}
-
-extension ReplicaCheckpoint: Codable {
-    private enum CodingKeys: CodingKey { case applied, place }
-
-    init(from decoder: any Decoder) throws {
-        let container = try decoder.container(keyedBy: CodingKeys.self)
-        let text = try container.decode(String.self, forKey: .applied)
-        guard let position = GTIDPosition(text) else {
-            throw DecodingError.dataCorruptedError(forKey: .applied, in: container, debugDescription: text)
-        }
-        (starts, applied, isSuspect) = (0, position, true)
-        place = try container.decode(BinlogCoordinates.self, forKey: .place)
-    }
-
-    func encode(to encoder: any Encoder) throws {
-        var container = encoder.container(keyedBy: CodingKeys.self)
-        try container.encode(applied.description, forKey: .applied)
-        try container.encode(place, forKey: .place)
+        (madeAt, isSuspect) = (now, false)
+        (starts, applied, self.place) = (seen.channelStarts, GTIDState(seen.position.gtids), place)
     }
 }

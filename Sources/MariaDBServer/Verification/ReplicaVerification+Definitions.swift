@@ -36,7 +36,7 @@ extension ReplicaVerification {
     func compareSequences(
         in range: TableNameRange, except differing: DifferingTables, _ checks: ReplicatedChecksums
     ) async throws {
-        let names = try await checks.read { session throws(SQLError) in try range.sequences(session) }
+        let names = try await checks.runner.run { session throws(SQLError) in try range.sequences(session) }
             .filter { differing.allows($0.table, in: $0.schema) }
         guard !names.isEmpty else { return }
         do { _ = try await compareDefinitions([.sequences(names)], checks) } catch let error as SQLError {
@@ -85,7 +85,7 @@ extension ReplicaVerification {
         }
         let objects = Set(all.filter { DefinitionRepair.canRepair($1) }.map(\.1.object)).sorted()
         if !objects.isEmpty {
-            let checks = ReplicatedChecksums(environment, driver, name: "repair")
+            let checks = ReplicatedChecksums(driver, name: "repair")
             defer { checks.close() }
             try await checks.write { session throws(SQLError) in try DefinitionRepair.log(objects, session) }
             let names = objects.prefix(Verifier.listedMax).joined(separator: ", ")

@@ -10,7 +10,7 @@ import Verification
 /// Compares the rows of tables: checksums over ranges of their keys.
 extension ReplicaVerification {
     func compareAll(only: String?) async throws {
-        let checks = ReplicatedChecksums(environment, driver, name: "verification")
+        let checks = ReplicatedChecksums(driver, name: "verification")
         defer { checks.close() }
         checks.onAbsent = { [verifier] id in verifier.skip("\(id) was offline or too far behind") }
         try await checks.prepare()
@@ -20,11 +20,11 @@ extension ReplicaVerification {
         for range in try await plan(only, checks) {
             let differing = try await compareDefinitions([.tables(range)], checks)
             try await compareSequences(in: range, except: differing, checks)
-            let tables = try await checks.read { session throws(SQLError) in
+            let tables = try await checks.runner.run { session throws(SQLError) in
                 try ComparedTable.find(in: range, session)
             }
             found = found || !tables.tables.isEmpty || !tables.unreadable.isEmpty
-            for (table, reason) in tables.unreadable { driver.found(Damage(object: table, reason: reason)) }
+            for (table, reason) in tables.unreadable { driver.health.found(Damage(object: table, reason: reason)) }
             try await compare(verifier.comparableTables(in: tables, except: differing), &batch, checks)
         }
         try await collect(&batch, checks)
@@ -56,7 +56,7 @@ extension ReplicaVerification {
         // Replicate unlogged account changes first, so that they are not reported as differences.
         await accounts.settle()
         _ = try await compareDefinitions([accounts.scope, .routines, .databases], checks)
-        let names = try await checks.read { session throws(SQLError) in try TableNameRange.names(session) }
+        let names = try await checks.runner.run { session throws(SQLError) in try TableNameRange.names(session) }
         return TableNameRange.parts(of: names, size: Self.tablesMax)
     }
 
@@ -162,7 +162,9 @@ extension ReplicaVerification {
                     try table.storeChecksum(ofFirst: rows, in: rest, run, item, session)
                 }
             } catch {
-                if error.isDamage { return driver.found(Damage(object: table.description, reason: error.message)) }
+                if error.isDamage {
+                    return driver.health.found(Damage(object: table.description, reason: error.message))
+                }
                 guard Self.isAboutOneTable(error) else { throw error }
                 if Self.definitionChanged.contains(error.errno) { return skip(changed: table) }
                 guard walk.shrink() else {
@@ -202,7 +204,7 @@ private struct FollowerRangeComparison: RangeComparison {
     private nonisolated static let partRows = 1_000
 
     func firstPart(of range: ComparedTable.Range) async throws -> ComparedTable.Range {
-        try await checks.read { session throws(SQLError) in try table.prefix(Self.partRows, of: range, session) }
+        try await checks.runner.run { session throws(SQLError) in try table.prefix(Self.partRows, of: range, session) }
     }
 
     func differing(among parts: [ComparedTable.Range]) async throws -> [ComparedTable.Range]? {

@@ -15,12 +15,11 @@ import Verification
 
 /// Compares the rows and definitions of a cluster's members while clients write, using ``ReplicatedChecksums``.
 @NodeLoop
-package final class ReplicaVerification: VerificationBackend, NodeComponent {
-    package let environment: NodeEnvironment
+final class ReplicaVerification: VerificationBackend, DriverComponent {
     let driver: DatabaseDriver
     private let permits: RebuildPermits
-    package let verifier: Verifier
-    package let accounts: UnloggedAccountMonitor
+    let verifier: Verifier
+    let accounts: UnloggedAccountMonitor
     private let startedAt: Date
     /// The fraction of time for which the current verification may work.
     private var share = 1.0
@@ -41,17 +40,16 @@ package final class ReplicaVerification: VerificationBackend, NodeComponent {
     private static let resultReadDelay = Duration.seconds(5)
     private static let wordsMax = 10_000
 
-    package init(_ environment: NodeEnvironment, _ driver: DatabaseDriver, _ permits: RebuildPermits) {
+    init(_ driver: DatabaseDriver, _ permits: RebuildPermits) {
         self.permits = permits
-        self.environment = environment
         self.driver = driver
-        verifier = Verifier(jobs: environment.jobs, clock: environment.clock)
-        startedAt = environment.clock.date
-        accounts = UnloggedAccountMonitor(environment, driver)
+        verifier = Verifier(jobs: driver.jobs, clock: driver.clock)
+        startedAt = driver.clock.date
+        accounts = UnloggedAccountMonitor(driver)
     }
 
     /// Starts a scheduled verification, or that of a suspect table, when it is due. Called periodically.
-    package func run() {
+    func run() {
         accounts.run()
         if !verifier.isRunning, driver.isPrimary, status.table != nil {
             verifier.status.table = nil
@@ -73,7 +71,7 @@ package final class ReplicaVerification: VerificationBackend, NodeComponent {
     }
 
     /// Called for each DDL statement that this leader captures.
-    package func noteDDL(_ definition: LoggedDDLStatement) {
+    func noteDDL(_ definition: LoggedDDLStatement) {
         if verifier.isRunning, recentDDLWords.count < Self.wordsMax {
             recentDDLWords.formUnion(Self.words(definition.text))
         }
@@ -85,12 +83,12 @@ package final class ReplicaVerification: VerificationBackend, NodeComponent {
             "comparing \(table) on all members: its ALTER TABLE may have filled the rows differently on each")
     }
 
-    package func stop() {
+    func stop() {
         verifier.job.cancel()
         accounts.stop()
     }
 
-    package func begin(_ request: VerificationRequest) throws(AdministrationError) -> VerificationStatus {
+    func begin(_ request: VerificationRequest) throws(AdministrationError) -> VerificationStatus {
         guard driver.isPrimary else {
             throw .unavailable(reason: "the leader's database takes no writes now", retryAfterSeconds: 2)
         }
@@ -182,8 +180,8 @@ package final class ReplicaVerification: VerificationBackend, NodeComponent {
     }
 
     /// Returns this member's checksums of a run, once its database has applied the log through `lsn`.
-    package func checks(_ run: String, through lsn: LSN) async -> PeerAnswer {
-        guard let control = driver.control else { return .tryLater(reason: "the database does not run") }
+    func checks(_ run: String, through lsn: LSN) async -> PeerAnswer {
+        guard let control else { return .tryLater(reason: "the database does not run") }
         do {
             guard try await driver.waitUntilApplied(lsn, within: Self.catchUpMax) else {
                 return .tryLater(reason: "the database is behind")

@@ -13,10 +13,10 @@ import Verification
 /// The leader runs a statement that computes a checksum and stores it. The statement is replicated instead of its result, so every member
 /// computes its own. (docs/decisions/0025)
 @NodeLoop
-final class ReplicatedChecksums: NodeComponent {
-    let environment: NodeEnvironment
-    private let driver: DatabaseDriver
-    private let runner: SQLRunner
+final class ReplicatedChecksums: DriverComponent {
+    let driver: DatabaseDriver
+    /// The session for reads. Writes go through ``write(_:)``.
+    let runner: SQLRunner
     /// Called with the ID of each member whose checksums cannot be collected.
     var onAbsent: (String) -> Void = { _ in }
 
@@ -40,8 +40,7 @@ final class ReplicatedChecksums: NodeComponent {
         }
     }
 
-    init(_ environment: NodeEnvironment, _ driver: DatabaseDriver, name: String) {
-        self.environment = environment
+    init(_ driver: DatabaseDriver, name: String) {
         self.driver = driver
         var login = driver.server.administration
         login.initStatements += Self.initStatements
@@ -49,10 +48,6 @@ final class ReplicatedChecksums: NodeComponent {
     }
 
     func close() { runner.close() }
-
-    func read<Value: Sendable>(
-        _ body: @escaping @Sendable (SQLSession) throws(SQLError) -> Value
-    ) async throws(SQLError) -> Value { try await runner.run(body) }
 
     /// Runs writing statements, unless this server has become a replica. The agent's account would bypass `read_only`.
     func write<Value: Sendable>(
@@ -88,7 +83,7 @@ final class ReplicatedChecksums: NodeComponent {
 
     /// Collects the checksums of a run from all members, then deletes them.
     func answers(_ run: String) async throws -> MemberResults {
-        let own = try await read { session throws(SQLError) in try ChecksumResult.read(run: run, session) }
+        let own = try await runner.run { session throws(SQLError) in try ChecksumResult.read(run: run, session) }
         guard !own.isEmpty else {
             throw AgentError("somebody has deleted the checksums meanwhile; run `wolfscale verify` again")
         }

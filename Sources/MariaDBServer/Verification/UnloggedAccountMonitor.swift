@@ -12,9 +12,8 @@ import Verification
 /// If one account in `GRANT SELECT ON shop.* TO app, ap` does not exist, MariaDB applies the rest, reports an error and
 /// logs nothing. It never logs `CREATE SERVER`. The next leader would then have different privileges.
 @NodeLoop
-package final class UnloggedAccountMonitor: NodeComponent {
-    package let environment: NodeEnvironment
-    private let driver: DatabaseDriver
+final class UnloggedAccountMonitor: DriverComponent {
+    let driver: DatabaseDriver
     private var runner: SQLRunner?
     private let job: Job
     /// The grant tables' checksums and the accounts at the last poll.
@@ -31,15 +30,14 @@ package final class UnloggedAccountMonitor: NodeComponent {
     private static let queryMax = Duration.seconds(10)
     private static let settleMax = Duration.seconds(3)
 
-    init(_ environment: NodeEnvironment, _ driver: DatabaseDriver) {
-        self.environment = environment
+    init(_ driver: DatabaseDriver) {
         self.driver = driver
-        job = environment.jobs.makeJob("account check", backoff: .fixed(Self.pauseAfterFailure))
+        job = driver.jobs.makeJob("account check", backoff: .fixed(Self.pauseAfterFailure))
     }
 
     /// Polls the accounts if that is due. Followers poll too, so that a new leader has a baseline.
     func run() {
-        guard !cluster.isPaused, driver.control != nil else { return }
+        guard !cluster.isPaused, control != nil else { return }
         job.startIfDue { [self] in
             let begin = clock.now
             try await poll()
@@ -53,7 +51,7 @@ package final class UnloggedAccountMonitor: NodeComponent {
     }
 
     /// Replicates unlogged account changes immediately, as before a switchover. Clients can write meanwhile.
-    package func settle() async {
+    func settle() async {
         guard driver.isPrimary else { return }
         let deadline = clock.now + Self.settleMax
         // Poll twice, because a poll in progress may have started before the last change.
@@ -69,10 +67,10 @@ package final class UnloggedAccountMonitor: NodeComponent {
         runner?.close()
     }
 
-    var scope: DefinitionScope { .accounts(except: [AgentAccount.name, driver.server.administration.user]) }
+    var scope: DefinitionScope { .accounts(except: [AgentAccount.name, server.administration.user]) }
 
     private func poll() async throws {
-        let session = runner ?? SQLRunner(driver.server.administration, deadline: Self.queryMax, name: "accounts")
+        let session = runner ?? SQLRunner(server.administration, deadline: Self.queryMax, name: "accounts")
         runner = session
         let (scope, before) = (scope, known)
         let found = try await session.run { session throws(SQLError) in
@@ -92,7 +90,7 @@ package final class UnloggedAccountMonitor: NodeComponent {
         let others = cluster.membership.members.count(where: \.role.hasDatabase) - 1
         // Members that join later get the accounts with their copy.
         guard others > 0 else { return changed = [] }
-        let checks = ReplicatedChecksums(environment, driver, name: "accounts")
+        let checks = ReplicatedChecksums(driver, name: "accounts")
         defer { checks.close() }
         let asked = changed
         try await checks.prepare()

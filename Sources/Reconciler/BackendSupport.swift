@@ -1,0 +1,59 @@
+import ClusterCore
+import Config
+import Logging
+import MariaDBClient
+import NIOPosix
+import Platform
+import ReplicatedLog
+import Replication
+
+/// How backends reach the replicated log and the agent's stored state.
+extension NodeComponent {
+    /// The directory that holds this node's exports of orphans.
+    package var orphanDirectory: String { configuration.node.dataDirectory + "/orphans" }
+
+    /// Reads the replicated log on a pool thread.
+    package func readLog<Value: Sendable>(_ body: @escaping @Sendable (Log) throws -> Value) async throws -> Value {
+        try await threads.runIfActive { [log = cluster.log] in try body(log) }
+    }
+
+    /// Writes a value to the state store in the background; nil removes the key.
+    package func saveState(_ value: (some Encodable & Sendable)?, as key: String) {
+        history.later { try $0.save(value, as: key) }
+    }
+
+    /// Reads a value from the state store. If that fails, logs `warning` and returns nil.
+    package func loadState<Value: Decodable>(_ key: String, _ warning: Logger.Message) -> Value? {
+        do { return try history.store.load(Value.self, key) } catch {
+            logger.warning(warning, metadata: ["error": "\(error)"])
+            return nil
+        }
+    }
+}
+
+extension Log {
+    /// The latest entry that holds one of the GTIDs of `position`; zero if the log has none of them.
+    package func lastLSN(of position: GTIDPosition) throws -> LSN {
+        try position.gtids.compactMap { try locate($0) }.max() ?? .zero
+    }
+
+    /// The entry at which a replica at `position` continues, or the error if it has been purged. Throws other errors.
+    package func retainedStart(for position: GTIDPosition) throws(WALError) -> Result<LSN, WALError> {
+        do { return .success(try start(for: position)) } catch {
+            guard case .positionPurged = error else { throw error }
+            return .failure(error)
+        }
+    }
+}
+
+extension SQLSession {
+    /// Runs a statement, and returns false instead of throwing if it fails with `errno`.
+    @discardableResult
+    package func attempt(_ statement: String, tolerating errno: UInt32) throws(SQLError) -> Bool {
+        do throws(SQLError) { try query(statement) } catch {
+            guard error.errno == errno else { throw error }
+            return false
+        }
+        return true
+    }
+}
