@@ -239,7 +239,7 @@ package final class Import: NodeComponent {
                 }
             } catch {
                 guard keepingData else {
-                    throw ImportError(
+                    throw CopyError(
                         "the import was not aborted: the agent cannot use the source \(source.host) (\(error)), so the cluster may "
                             + "have the only copy of the data. To end the import and keep the data, run "
                             + "`wolfscale import abort --keep-data`")
@@ -249,7 +249,9 @@ package final class Import: NodeComponent {
             let session = try SQLSession(administration)
             defer { session.close() }
             if !keepingData {
-                for name in state.databases { try session.query("DROP DATABASE IF EXISTS \(SQLSession.quoted(name))") }
+                for name in state.record.databases {
+                    try session.query("DROP DATABASE IF EXISTS \(SQLSession.quoted(name))")
+                }
             }
             try ImportStateTable.delete(session)
             return notes
@@ -302,7 +304,7 @@ enum EncryptedText {
 
     static func open(_ sealed: String, key: [UInt8]) throws -> String {
         guard let data = Data(base64Encoded: sealed), let text = try? SealingKey(Digest.sha256(key)).open(Array(data))
-        else { throw ImportError("the stored password of the source is damaged, or belongs to another cluster") }
+        else { throw CopyError("the stored password of the source is damaged, or belongs to another cluster") }
         return String(decoding: text, as: UTF8.self)
     }
 }

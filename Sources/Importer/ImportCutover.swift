@@ -17,10 +17,6 @@ struct ImportCutover {
 
     private var stage = Stage.waiting
     private var record: ImportRecord
-    var skipsComparison: Bool {
-        get { record.skipsComparison }
-        set { record.skipsComparison = newValue }
-    }
     private var hasBegun = false
     private let settings: ImportWorker.Settings
     private let source: SQLSession
@@ -50,7 +46,8 @@ struct ImportCutover {
     ///
     /// - Parameter position: The source position that the cluster has applied.
     /// - Parameter session: A session on the leader without an open transaction.
-    mutating func advance(at position: GTIDPosition, _ session: SQLSession) throws -> Bool {
+    mutating func advance(at position: GTIDPosition, skipsComparison: Bool, _ session: SQLSession) throws -> Bool {
+        record.skipsComparison = skipsComparison
         switch stage {
         case .waiting:
             (record.wantsFinish, record.failure, hasBegun) = (true, nil, true)
@@ -63,7 +60,7 @@ struct ImportCutover {
             let snapshot = try ImportSource.snapshot(settings.source)
             target = try RowSnapshot.position(of: snapshot)
             guard target != nil else {
-                throw ImportError(
+                throw CopyError(
                     "the source reports no snapshot position. Use `wolfscale import finish --skip-comparison`")
             }
             stage = .aligning(snapshot)
@@ -84,7 +81,7 @@ struct ImportCutover {
             guard comparison.differences.isFinished() else { return false }
             let differences = try comparison.differences.join()
             guard differences.isEmpty else {
-                throw ImportError(
+                throw CopyError(
                     "the rows differ in \(differences.joined(separator: ", ")). Has somebody written to "
                         + "these tables in the cluster? Undo that, or use "
                         + "`wolfscale import finish --skip-comparison`")
@@ -97,7 +94,7 @@ struct ImportCutover {
             record.hasStoppedEvents = try ImportSource.runsEvents(source)
             try ImportStateTable.update(record, session)
             do { try ImportSource.setReadOnly(true, settings.source) } catch {
-                throw ImportError("the source could not be closed: \(error)")
+                throw CopyError("the source could not be closed: \(error)")
             }
             if record.hasStoppedEvents == true {
                 // Scheduled events of privileged accounts would keep writing despite `read_only`.
@@ -116,7 +113,7 @@ struct ImportCutover {
             }
             guard isReached(position) else {
                 if .now - since < Self.fencedMax { return false }
-                throw ImportError(
+                throw CopyError(
                     "the last writes did not reach the cluster within 20 s, so the source is open again. Run "
                         + "`wolfscale import finish` again when fewer clients write")
             }
@@ -135,9 +132,9 @@ struct ImportCutover {
         return false
     }
 
-    private func stillWritten() throws -> ImportError {
+    private func stillWritten() throws -> CopyError {
         let writers = try ImportSource.writersDespiteReadOnly(source)
-        return ImportError(
+        return CopyError(
             "some clients may write although the source is read-only\(writers.isEmpty ? "" : ": \(writers)"). "
                 + "Stop these clients, then run `wolfscale import finish` again. Until then, the source stays open")
     }
@@ -153,7 +150,7 @@ struct ImportCutover {
         (record.wantsFinish, record.failure) = (false, reason)
         try ImportStateTable.update(record, session)
         do { try reopen(session) } catch {
-            throw ImportError("\(reason). The source is still read-only: \(error)")
+            throw CopyError("\(reason). The source is still read-only: \(error)")
         }
     }
 

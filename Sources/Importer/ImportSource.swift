@@ -42,11 +42,11 @@ struct ImportSource: Codable, Sendable, Equatable {
     /// Throws if the source cannot be imported. Changes nothing.
     static func check(_ session: SQLSession, _ login: SQLConfiguration, _ scope: ImportScope) throws {
         guard session.serverVersion.contains("MariaDB") else {
-            throw ImportError(
+            throw CopyError(
                 "the source is not a MariaDB server (\(session.serverVersion)); only those can be imported")
         }
         guard try session.query("SELECT @@log_bin").scalar == "1" else {
-            throw ImportError(
+            throw CopyError(
                 "the source writes no binary log, so it cannot be followed. Set log_bin in its configuration, and restart it"
             )
         }
@@ -54,12 +54,12 @@ struct ImportSource: Codable, Sendable, Equatable {
         do throws(SQLError) {
             status = try session.query("SHOW MASTER STATUS").dictionaries.first ?? [:]
             try session.query("SHOW SLAVE HOSTS")
-        } catch { throw ImportError(privileges(error)) }
+        } catch { throw CopyError(privileges(error)) }
         for setting in ["Binlog_Do_DB", "Binlog_Ignore_DB"] where status[setting]?.isEmpty == false {
-            throw ImportError("the source does not log all databases (\(setting)). Remove that setting, and restart it")
+            throw CopyError("the source does not log all databases (\(setting)). Remove that setting, and restart it")
         }
         guard try session.query("SELECT @@global.binlog_format").scalar != "STATEMENT" else {
-            throw ImportError(
+            throw CopyError(
                 "the source logs statements, and those may do something else in the cluster. Run there: "
                     + "SET GLOBAL binlog_format = 'ROW'. Then let its clients connect again")
         }
@@ -67,14 +67,14 @@ struct ImportSource: Codable, Sendable, Equatable {
         let grants = try session.query("SHOW GRANTS").rows.compactMap { $0.first ?? nil }.joined(separator: "\n")
         guard grants.contains("ALL PRIVILEGES ON *.*") || (grants.contains("RELOAD") && grants.contains("SELECT"))
         else {
-            throw ImportError(privileges(nil))
+            throw CopyError(privileges(nil))
         }
         let present = try session.applicationDatabases()
         for name in scope.databases?.sorted() ?? [] where !present.contains(name) {
-            throw ImportError("the source has no database \(name)")
+            throw CopyError("the source has no database \(name)")
         }
         guard present.contains(where: scope.includes) else {
-            throw ImportError("the source has no databases to import")
+            throw CopyError("the source has no databases to import")
         }
         try checkEngines(session, scope)
     }
@@ -83,13 +83,13 @@ struct ImportSource: Codable, Sendable, Equatable {
     private static func checkWriters(_ session: SQLSession, _ login: SQLConfiguration) throws {
         let channels = try session.query("SHOW ALL SLAVES STATUS").dictionaries
         guard !channels.contains(where: { $0["Slave_SQL_Running"] == "Yes" }) else {
-            throw ImportError(
+            throw CopyError(
                 "the source is a replica, and clients write elsewhere. Import from its primary, or run STOP ALL SLAVES first"
             )
         }
         guard try galeraNodes(session) != nil else { return }
         guard try session.query("SELECT @@log_slave_updates").scalar == "1" else {
-            throw ImportError(
+            throw CopyError(
                 "this Galera node does not log what other nodes write. Set log_slave_updates = ON there, and restart it"
             )
         }
@@ -108,7 +108,7 @@ struct ImportSource: Codable, Sendable, Equatable {
         let statements = others.prefix(10).map { row in
             "ALTER TABLE \(SQLSession.quoted(row[0] ?? "")).\(SQLSession.quoted(row[1] ?? "")) ENGINE = InnoDB;"
         }
-        throw ImportError(
+        throw CopyError(
             "\(others.count) tables are not InnoDB, and cannot be copied while clients write. Run at the source:\n"
                 + statements.joined(separator: "\n") + (others.count > 10 ? "\n…" : ""))
     }
@@ -117,13 +117,13 @@ struct ImportSource: Codable, Sendable, Equatable {
     static func checkCluster(_ here: SQLSession, against there: SQLSession, _ scope: ImportScope) throws {
         let identity = "SELECT CONCAT_WS(' ', @@hostname, @@port, @@datadir)"
         guard try here.query(identity).scalar != there.query(identity).scalar else {
-            throw ImportError("the source is this cluster's own leader")
+            throw CopyError("the source is this cluster's own leader")
         }
         let names = try there.applicationDatabases().filter(scope.includes)
         let occupied = try here.query("SELECT DISTINCT TABLE_SCHEMA FROM information_schema.TABLES").rows
             .compactMap { $0[0] }.filter(names.contains)
         guard occupied.isEmpty else {
-            throw ImportError(
+            throw CopyError(
                 "the cluster has tables in \(occupied.sorted().joined(separator: ", ")) already. Drop these databases, or import only "
                     + "others with --databases")
         }
@@ -143,7 +143,7 @@ struct ImportSource: Codable, Sendable, Equatable {
 
     static func position(_ session: SQLSession) throws -> GTIDPosition {
         guard let text = try session.query("SELECT @@gtid_binlog_pos").scalar, let position = GTIDPosition(text) else {
-            throw ImportError("the source does not report its binlog position")
+            throw CopyError("the source does not report its binlog position")
         }
         return position
     }
@@ -169,7 +169,7 @@ extension ImportSource {
             var other = login
             other.address = .tcp(host: host, port: port)
             do { return try SQLSession(other) } catch {
-                throw ImportError(
+                throw CopyError(
                     "the Galera node \(host):\(port) cannot be reached from the leader, so it could not be closed: "
                         + "\(error)")
             }
@@ -206,7 +206,7 @@ extension ImportSource {
         }
         guard found.count == count else {
             for session in found.values { session.close() }
-            throw ImportError(
+            throw CopyError(
                 "the source is a Galera cluster of \(count) nodes, and only \(found.count) can be found, so it could not be "
                     + "closed.\(failures.joined()) Set wsrep_node_incoming_address = HOST:PORT on every node, and "
                     + "restart them one by one")
@@ -235,7 +235,7 @@ extension ImportSource {
             try session.query("SET SESSION lock_wait_timeout = 3")
             do throws(SQLError) { try session.query("SET GLOBAL read_only = \(isReadOnly ? 1 : 0)") } catch {
                 guard error.errno == 1205 else { throw error }
-                throw ImportError("a long statement is in the way. Look at SHOW PROCESSLIST there, and try again")
+                throw CopyError("a long statement is in the way. Look at SHOW PROCESSLIST there, and try again")
             }
         }
         guard sessions.count > 1 else { return }

@@ -15,8 +15,6 @@ enum ImportStateTable {
         var copyEnd = GTIDPosition()
         /// Messages about objects that could not be imported.
         var notes: [String] = []
-        /// The databases that the import has created.
-        var databases: [String] { record.databases }
     }
 
     private static let name = "mysql.wolfscale_import"
@@ -115,9 +113,4 @@ struct ImportRecord: Codable, Sendable, Equatable {
     var hasStoppedEvents: Bool?
     /// Why the last requested cutover failed.
     var failure: String?
-}
-
-struct ImportError: Error, CustomStringConvertible, Equatable {
-    var description: String
-    init(_ description: String) { self.description = description }
 }

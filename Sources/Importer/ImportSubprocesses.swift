@@ -40,7 +40,7 @@ final class ImportSubprocesses: Sendable {
 
     private func start(_ arguments: [String], input: Descriptor? = nil, output: Descriptor? = nil) throws -> pid_t {
         guard let program = arguments.first.flatMap({ Self.find($0) }) else {
-            throw ImportError(
+            throw CopyError(
                 "\(arguments[0]) is missing on this host. Install the package mariadb-client on all members")
         }
         let child = try ChildProcess.spawn([program] + arguments.dropFirst(), log: log, input: input, output: output)
@@ -102,7 +102,7 @@ final class ImportSubprocesses: Sendable {
 
     func finish(_ children: [pid_t]) throws {
         guard children.map({ wait(for: $0) }).allSatisfy({ $0 == 0 }) else {
-            throw ImportError("the copy failed: \(lastError)")
+            throw CopyError("the copy failed: \(lastError)")
         }
     }
 
@@ -112,25 +112,15 @@ final class ImportSubprocesses: Sendable {
     static func check() throws {
         let advice = "Install the package mariadb-client, release 10.11 or later, on all members"
         for name in ["mariadb", "mariadb-binlog", "mariadb-dump"] where find(name) == nil {
-            throw ImportError("\(name) is missing on the leader's host. \(advice)")
+            throw CopyError("\(name) is missing on the leader's host. \(advice)")
         }
-        let (output, input) = try Descriptor.pipe()
-        defer { output.close() }
-        let child = try ChildProcess.spawn([find("mariadb-dump") ?? "", "--version"], log: "/dev/null", output: input)
-        input.close()
-        let text = String(decoding: try output.read(upTo: 1_000), as: UTF8.self)
-        _ = ChildProcess.wait(for: child)
+        let text = try ChildProcess.capture([find("mariadb-dump") ?? "", "--version"], includesErrors: false).text
         guard let match = text.firstMatch(of: /([0-9]+)\.([0-9]+)\.[0-9]+-MariaDB/), let major = Int(match.1),
             let minor = Int(match.2), (major, minor) >= (10, 11)
         else {
-            throw ImportError("mariadb-dump on the leader's host is too old. \(advice)")
+            throw CopyError("mariadb-dump on the leader's host is too old. \(advice)")
         }
     }
 
-    static func find(_ program: String) -> String? {
-        let path = ProcessInfo.processInfo.environment["PATH"] ?? ""
-        return (path.split(separator: ":").map(String.init) + ["/usr/bin"]).map { "\($0)/\(program)" }.first {
-            FileManager.default.isExecutableFile(atPath: $0)
-        }
-    }
+    private static func find(_ program: String) -> String? { ServerProgram.find(program, fallback: ["/usr/bin"]) }
 }

@@ -133,8 +133,7 @@ final class ImportWorker: Sendable {
             }
             let request = control.withLock { ($0.wantsFinish, $0.skipsComparison) }
             if request.0, applier.isClean {
-                cutover.skipsComparison = request.1
-                let isDone = try cutover.advance(at: applier.position, session)
+                let isDone = try cutover.advance(at: applier.position, skipsComparison: request.1, session)
                 control.withLock { $0.comparison = cutover.comparison }
                 if isDone { return try ImportStateTable.update(progress.now.notes, session) }
             }
@@ -181,9 +180,9 @@ private final class SourceBinlogStream {
         guard !bytes.isEmpty else {
             let reason = programs.lastError
             guard reason.contains("GTID state requested") || reason.contains("purged") else {
-                throw ImportError("the connection to the source ended: \(reason)")
+                throw CopyError("the connection to the source ended: \(reason)")
             }
-            throw ImportError(
+            throw CopyError(
                 "the source has deleted the log that is needed. Raise binlog_expire_logs_seconds there, run "
                     + "`wolfscale import abort`, and begin again")
         }

@@ -26,7 +26,7 @@ struct InitialImportCopy {
         let session = try SQLSession(settings.source)
         defer { session.close() }
         // Drop the databases of an earlier, interrupted copy.
-        for name in state.databases { try leader.query("DROP DATABASE IF EXISTS \(SQLSession.quoted(name))") }
+        for name in state.record.databases { try leader.query("DROP DATABASE IF EXISTS \(SQLSession.quoted(name))") }
         let databases = try session.applicationDatabases().filter(scope.includes)
         state.record.databases = databases
         try ImportStateTable.update(state.record, leader)
@@ -34,7 +34,7 @@ struct InitialImportCopy {
         progress.update { $0.totalBytes = tables.reduce(0) { $0 + $1.bytes } }
         state.position = try copy(tables, databases, session)
         guard try self.tables(session).map(\.identity) == tables.map(\.identity) else {
-            throw ImportError("tables were created, altered or dropped at the source during the copy; it begins again")
+            throw CopyError("tables were created, altered or dropped at the source during the copy; it begins again")
         }
         progress.update { $0.step = "copying triggers, routines, views and accounts" }
         try SchemaObjectImporter(source: session, settings.administration, scope, progress).copyAll()
@@ -104,7 +104,7 @@ struct InitialImportCopy {
         defer { snapshot.close() }
         for dump in dumps { try dump.loading.join() }
         guard try dumps.allSatisfy({ try $0.header.join().offset == offset }) else {
-            throw ImportError("the source was too busy to begin all parts of the copy at once")
+            throw CopyError("the source was too busy to begin all parts of the copy at once")
         }
         try copyRows(of: tables.filter(hasFloats), from: snapshot)
         return position
@@ -118,7 +118,7 @@ struct InitialImportCopy {
         progress.update { $0.step = "waiting for a lock at the source" }
         try session.query("SET SESSION lock_wait_timeout = \(Self.lockSeconds)")
         do throws(SQLError) { try session.query("FLUSH TABLES WITH READ LOCK") } catch {
-            throw ImportError("a long statement at the source keeps the copy from beginning: \(error.message)")
+            throw CopyError("a long statement at the source keeps the copy from beginning: \(error.message)")
         }
         defer {
             // If UNLOCK fails, closing the session releases the lock.
@@ -127,7 +127,7 @@ struct InitialImportCopy {
         let position = try ImportSource.position(session)
         let row = try session.query("SHOW MASTER STATUS").rows.first ?? []
         guard row.count > 1, let file = row[0], let offset = row[1] else {
-            throw ImportError("the source does not report its binlog position")
+            throw CopyError("the source does not report its binlog position")
         }
         let snapshot = try ImportSource.snapshot(settings.source)
         let dumps = try commands.map { try DumpPipeline($0, programs, progress) }
@@ -173,7 +173,7 @@ private struct DumpPipeline {
                 }
             } catch {
                 for child in children { programs.end(child) }
-                throw error is Descriptor.Failure ? ImportError("the copy failed: \(programs.lastError)") : error
+                throw error is Descriptor.Failure ? CopyError("the copy failed: \(programs.lastError)") : error
             }
             try programs.finish(children)
         }

@@ -54,7 +54,7 @@ struct SourceBinlogApplier {
     /// Whether all received transactions are committed, and none is partly applied.
     var isClean: Bool { pending == 0 && group == nil }
 
-    mutating func apply(_ step: BinlogTextParser.Step) throws(ImportError) {
+    mutating func apply(_ step: BinlogTextParser.Step) throws(CopyError) {
         switch step {
         case .begin(let gtid, let isDefinition):
             // A DDL statement commits implicitly, so flush the open batch first.
@@ -65,7 +65,7 @@ struct SourceBinlogApplier {
             group = (gtid, isDefinition)
         case .setting(let text):
             guard !text.starts(with: "XA ".utf8) else {
-                throw ImportError(
+                throw CopyError(
                     "\(name) is a distributed one (XA), and an import cannot take it over. Run `wolfscale import abort`, and begin "
                         + "again while no client uses XA")
             }
@@ -81,22 +81,17 @@ struct SourceBinlogApplier {
             let wanted = databases.filter(scope.includes)
             guard databases.isEmpty || !wanted.isEmpty else { return }
             guard wanted.count == databases.count else {
-                throw ImportError(
+                throw CopyError(
                     "\(name) changes rows in databases that are imported and in others (\(databases.sorted().joined(separator: ", "))) "
                         + "at once. Import them together")
             }
-            try begin()
-            try run { session throws(SQLError) in _ = try session.query(bytes: text) }
-            pendingBytes += text.count
+            try write(text)
         case .statement(let text):
             switch scope.classify(text, in: database) {
             case .skip: return
             case .account: try changeAccount(text)
-            case .run where group?.isDefinition == true: try executeDDL(text, session)
-            case .run:
-                try begin()
-                try run { session throws(SQLError) in _ = try session.query(bytes: text) }
-                pendingBytes += text.count
+            case .run where group?.isDefinition == true: try executeDDL(text)
+            case .run: try write(text)
             }
         case .end:
             guard let done = group else { return }
@@ -106,7 +101,7 @@ struct SourceBinlogApplier {
             if done.isDefinition { try flush() }
         case .undone:
             guard let done = group else { return }
-            guard pending == 0 else { throw ImportError("\(name) was undone at the source; taking it alone") }
+            guard pending == 0 else { throw CopyError("\(name) was undone at the source; taking it alone") }
             try run { session throws(SQLError) in _ = try session.query("ROLLBACK") }
             (isOpen, group) = (false, nil)
             applied.advance(to: done.gtid)
@@ -115,7 +110,7 @@ struct SourceBinlogApplier {
     }
 
     /// Commits the batch, unless a source transaction is only partly applied.
-    mutating func flush() throws(ImportError) {
+    mutating func flush() throws(CopyError) {
         guard pending > 0, group == nil else { return }
         try begin()
         let applied = applied
@@ -130,18 +125,24 @@ struct SourceBinlogApplier {
     }
 
     /// Leaves the default database, so that unqualified names cannot match the tables of the previous one.
-    private func leaveDatabase() throws(ImportError) {
+    private func leaveDatabase() throws(CopyError) {
         try run { session throws(SQLError) in _ = try session.query("USE information_schema") }
     }
 
-    private mutating func begin() throws(ImportError) {
+    private mutating func write(_ text: [UInt8]) throws(CopyError) {
+        try begin()
+        try run { session throws(SQLError) in _ = try session.query(bytes: text) }
+        pendingBytes += text.count
+    }
+
+    private mutating func begin() throws(CopyError) {
         guard !isOpen else { return }
         try run { session throws(SQLError) in _ = try session.query("START TRANSACTION") }
         isOpen = true
     }
 
     /// Executes a DDL statement. The rows that follow a `CREATE TABLE … SELECT` are committed later, with the position.
-    private mutating func executeDDL(_ text: [UInt8], _ session: SQLSession) throws(ImportError) {
+    private mutating func executeDDL(_ text: [UInt8]) throws(CopyError) {
         do throws(SQLError) {
             try ImportStateTable.requireLeader(session)
             try session.query(bytes: text)
@@ -154,7 +155,7 @@ struct SourceBinlogApplier {
 
     /// Executes an account statement. A refusal is only reported, because the cluster may lack the account or its
     /// plugin.
-    private mutating func changeAccount(_ text: [UInt8]) throws(ImportError) {
+    private mutating func changeAccount(_ text: [UInt8]) throws(CopyError) {
         do throws(SQLError) {
             try ImportStateTable.requireLeader(administrator)
             try administrator.query(bytes: text)
@@ -174,19 +175,19 @@ struct SourceBinlogApplier {
 
     private var name: String { "the source's transaction \(group.map { "\($0.gtid)" } ?? "after \(applied)")" }
 
-    private func run(_ body: (SQLSession) throws(SQLError) -> Void) throws(ImportError) {
+    private func run(_ body: (SQLSession) throws(SQLError) -> Void) throws(CopyError) {
         do throws(SQLError) { try body(session) } catch { throw importError(error) }
     }
 
-    private func importError(_ error: SQLError) -> ImportError {
+    private func importError(_ error: SQLError) -> CopyError {
         switch error.errno {
-        case 1290: ImportError("the leader takes no writes now")
+        case 1290: CopyError("the leader takes no writes now")
         case 1062, 1032, 1146, 1054:
-            ImportError(
+            CopyError(
                 "\(name) does not fit the data in the cluster: \(error.message). Has somebody written to the imported databases? "
                     + "Undo that, or run `wolfscale import abort` and begin again. Clients of the source that use temporary tables need "
                     + "binlog_format = ROW")
-        default: ImportError("\(name) failed: \(error)")
+        default: CopyError("\(name) failed: \(error)")
         }
     }
 }

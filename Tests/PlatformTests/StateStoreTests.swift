@@ -14,11 +14,9 @@ import Testing
     init() throws { try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true) }
 
     @Test func remembersHowFarTheDatabaseHadCome() throws {
-        let store = try StateStore(path: path)
-        #expect(try store.loadApplied() == AppliedPosition())
+        #expect(try StateStore(path: path).loadApplied() == AppliedPosition())
         let position = try #require(GTIDPosition("0-1-40,1-2-9"))
-        try store.save(AppliedPosition(lsn: LSN(40), position: position))
-        try store.close()
+        try StateStore(path: path).save(AppliedPosition(lsn: LSN(40), position: position))
         #expect(try StateStore(path: path).loadApplied() == AppliedPosition(lsn: LSN(40), position: position))
     }
 
@@ -42,7 +40,7 @@ import Testing
         for lsn in [40, 60] {
             try old.run("INSERT INTO membership VALUES (?, ?)", [.integer(Int64(lsn)), .bytes([UInt8](body))])
         }
-        try old.close()
+        _ = consume old
 
         let store = try StateStore(path: path)
         let found = try #require(try store.previousLog(named: LogID(9)))
@@ -82,9 +80,9 @@ import Testing
                 applied_position TEXT NOT NULL) STRICT;
             INSERT INTO progress VALUES (1, 40, '0-1-40');
             """)
-        try old.close()
+        _ = consume old
         let store = try StateStore(path: path)
-        try store.migrate()
+        try store.forgetPreviousLog()
         #expect(
             try store.loadApplied() == AppliedPosition(lsn: LSN(40), position: try #require(GTIDPosition("0-1-40"))))
         #expect(try store.events(last: 9).map(\.details) == [["from": "1"]])
@@ -93,7 +91,7 @@ import Testing
                 history: EventHistory(store, logger: Logger(label: "test")), logger: Logger(label: "test")
             ).all.keys.sorted() == ["db3"])
         let new = try StateStore(path: folder + "/new.sqlite")
-        try new.migrate()
+        try new.forgetPreviousLog()
         #expect(try columns(store) == columns(new), "a released migration was changed; add another one instead")
     }
 
@@ -143,7 +141,7 @@ import Testing
     @Test func refusesTheDatabaseOfSomethingElse() throws {
         let other = try SQLite(path: path)
         try other.execute("CREATE TABLE cat (name TEXT)")
-        try other.close()
+        _ = consume other
         #expect(throws: StateStoreError.foreignFile(path: path)) { try StateStore(path: path) }
     }
 
@@ -153,10 +151,10 @@ import Testing
     }
 
     @Test func refusesTheStateOfANewerVersion() throws {
-        try StateStore(path: path).close()
+        _ = try StateStore(path: path)
         let queue = try SQLite(path: path)
         try queue.execute("INSERT INTO grdb_migrations VALUES ('99: from the future')")
-        try queue.close()
+        _ = consume queue
         #expect(throws: StateStoreError.newer(path: path)) { try StateStore(path: path) }
     }
 }

@@ -63,10 +63,11 @@ package struct ScratchRestore {
 
     /// Returns a session on the restored server once it has applied the log.
     package func run(to point: RestorePoint, _ progress: @escaping (String) -> Void) async throws -> SQLSession {
-        let configuration = try Configuration.scratch(server.folder, serverOptions)
+        let values = try Configuration.scratchValues(server.folder, serverOptions)
+        let configuration = Configuration(values)
         progress("unpacking the copy \(point.copy.id)")
         try Restore(catalog: catalog, configuration: configuration, logger: logger, progress: progress).run(to: point)
-        try ConfigurationTemplate.render(configuration.scratchValues).write(
+        try ConfigurationTemplate.render(values).write(
             toFile: server.folder + "/wolfscale.toml", atomically: true, encoding: .utf8)
         let agent = try server.start()
         progress("applying the log")
@@ -89,32 +90,25 @@ package struct ScratchRestore {
 }
 
 extension Configuration {
-    /// The settings for the configuration file of a scratch node.
-    fileprivate var scratchValues: [String: SettingValue] {
+    /// The settings of a temporary node that listens on loopback only.
+    fileprivate static func scratchValues(_ directory: String, _ options: [String]) throws -> [String: SettingValue] {
         [
-            "node.id": .text(node.id), "node.bind_address": .text(node.bindAddress),
-            "node.data_dir": .text(node.dataDirectory),
-            "database.host": .text(database.host), "database.port": .integer(database.port),
-            "api.enabled": .boolean(false),
-            "proxy.enabled": .boolean(false), "log.level": .text("warning"),
-            "database.server_options": .list(database.serverOptions),
+            "node.id": .text("restored"), "node.bind_address": .text("127.0.0.1:0"), "node.data_dir": .text(directory),
+            "database.host": .text("127.0.0.1"), "database.port": .integer(try PortProbe.freePort()),
+            "database.server_options": .list(ScratchServerOptions.make(from: options)),
+            "api.enabled": .boolean(false), "proxy.enabled": .boolean(false), "log.level": .text("warning"),
         ]
     }
 
-    /// The configuration of a temporary node that listens on loopback only.
+    fileprivate init(_ values: [String: SettingValue]) {
+        self.init()
+        for setting in Setting.all { if let value = values[setting.key] { setting.write(&self, value) } }
+    }
+
+    /// The configuration of the temporary node that `wolfscale restore --inspect` runs.
     package static func scratch(_ directory: String?, _ serverOptions: [String]) throws -> Configuration {
         guard let directory else { throw CommandFailure("--inspect needs --data-dir DIRECTORY, an empty one") }
-        var configuration = Configuration()
-        configuration.node.id = "restored"
-        configuration.node.bindAddress = "127.0.0.1:0"
-        configuration.node.dataDirectory = directory
-        configuration.database.host = "127.0.0.1"
-        configuration.database.port = try PortProbe.freePort()
-        configuration.database.serverOptions = ScratchServerOptions.make(from: serverOptions)
-        configuration.api.enabled = false
-        configuration.proxy.enabled = false
-        configuration.log.level = .warning
-        return configuration
+        return Configuration(try scratchValues(directory, serverOptions))
     }
 }
 
@@ -124,17 +118,14 @@ package enum ScratchServerOptions {
     private static let poolBytes: ClosedRange<UInt64> = 128 << 20...4 << 30
 
     package static func make(from options: [String], availableBytes: UInt64 = availableMemory) -> [String] {
-        let kept = options.filter { line in
-            let name = line.prefix { $0 != "=" }.trimmingCharacters(in: .whitespaces).replacing("-", with: "_")
-            return !leftOut.contains { name.hasPrefix($0) || name.hasPrefix("loose_" + $0) }
-        }
+        let kept = options.filter { !leftOut.contains(where: OptionLine(argument: $0).name.hasPrefix) }
         let pool = min(max(availableBytes / 4, poolBytes.lowerBound), poolBytes.upperBound)
         // Scheduled events must not modify the restored data.
         return kept + ["innodb_buffer_pool_size=\(pool >> 20)M", "event_scheduler=OFF"]
     }
 
     private static var availableMemory: UInt64 {
-        let text = FileManager.default.contents(atPath: "/proc/meminfo").map { String(decoding: $0, as: UTF8.self) }
+        let text = FileManager.default.text(atPath: "/proc/meminfo")
         return text?.firstMatch(of: /MemAvailable: +([0-9]+) kB/).flatMap { UInt64($0.1) }.map { $0 << 10 } ?? 0
     }
 }

@@ -9,7 +9,6 @@ import Synchronization
 package final class ScratchServer: Sendable {
     let folder: String
     private let agent = Mutex<pid_t?>(nil)
-    private let signals = Mutex<[any DispatchSourceSignal]>([])
     /// The caller's additional cleanup after a signal.
     private let cleanUp = Mutex<@Sendable () -> Void>({})
     private let isInterrupted = Atomic(false)
@@ -32,18 +31,12 @@ package final class ScratchServer: Sendable {
         try DurableFile.write("", to: own + Self.marker)
         self.folder = own
         // Signals are handled on another thread, because the command may be blocked on a subprocess or a query.
-        signals.withLock { signals in
-            signals = [SIGINT, SIGTERM, SIGHUP].map { number in
-                signal(number, SIG_IGN)
-                let source = DispatchSource.makeSignalSource(signal: number, queue: .global())
-                source.setEventHandler { [self] in
-                    isInterrupted.store(true, ordering: .releasing)
-                    cleanUp.withLock { $0 }()
-                    removeAll()
-                    exit(128 + number)
-                }
-                source.resume()
-                return source
+        for number in [SIGINT, SIGTERM, SIGHUP] {
+            SignalTrap.install([number]) { [self] in
+                isInterrupted.store(true, ordering: .releasing)
+                cleanUp.withLock { $0 }()
+                removeAll()
+                exit(128 + number)
             }
         }
     }
@@ -98,10 +91,7 @@ package final class ScratchServer: Sendable {
         agent.withLock { agent in
             if let running = agent.take() {
                 kill(running, SIGTERM)
-                if ChildProcess.wait(for: running, within: .seconds(60)) == nil {
-                    kill(running, SIGKILL)
-                    _ = ChildProcess.wait(for: running)
-                }
+                if ChildProcess.wait(for: running, within: .seconds(60)) == nil { ChildProcess.killAndReap(running) }
             }
             deleteFolder()
         }

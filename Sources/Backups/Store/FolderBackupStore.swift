@@ -27,9 +27,8 @@ struct FolderBackupStore: BackupStore {
             throw BackupError("\(folder) no longer has the file `\(marker)`. Is its disk mounted?")
         }
         let path = folder + "/" + name
-        let parent = URL(fileURLWithPath: path).deletingLastPathComponent().path
         do {
-            try DurableFile.makeDirectory(parent)
+            try DurableFile.makeDirectory(DurableFile.parent(of: path))
             try DurableFile.write(bytes, to: path)
         } catch { throw BackupError("cannot write a backup: \(error)") }
     }
@@ -95,7 +94,7 @@ struct FolderBackupStore: BackupStore {
         let path = folder + "/" + name
         guard unlink(path) == 0 || errno == ENOENT else { throw failure("delete", name) }
         // Removes the parent folder if it is empty.
-        rmdir(URL(fileURLWithPath: path).deletingLastPathComponent().path)
+        rmdir(DurableFile.parent(of: path))
     }
 
     /// The age at which a temporary file counts as abandoned. Writing an object takes minutes at most.

@@ -5,68 +5,37 @@ import MariaDBClient
 /// Finds the requested tables on the scratch server, and generates the DDL that recreates them in the cluster. That
 /// server is discarded afterwards, so tables are altered there and MariaDB prints the resulting statements.
 struct BackedUpTables {
-    enum TableType: Equatable {
-        case table, versioned, sequence, view
-
-        var hasRows: Bool { self == .table || self == .versioned }
-    }
-
-    struct Table: Equatable {
-        var name: TableName
-        var kind: TableType
-        var bytes: UInt64
-    }
-
     let session: SQLSession
     let request: TableRestoreRequest
 
     private static let scratch = "wolfscale_restore"
 
-    func find() throws -> [Table] {
+    func find() throws -> [CatalogTable] {
         switch request.selection {
         case .schema(let schema):
-            let items = try items(in: schema)
+            let items = try CatalogTable.all(in: schema, session)
             guard !items.isEmpty else { throw CopyError("there was no schema \(schema) with tables at that moment") }
             return items
         case .tables(let names):
             let ignoresCase = try session.query("SELECT @@lower_case_table_names").scalar != "0"
             return try names.map { name in
-                let there = try items(in: name.schema)
+                let there = try CatalogTable.all(in: name.schema, session)
                 let item = there.first { item in
-                    item.name == name || ignoresCase && item.name.name.lowercased() == name.name.lowercased()
+                    item.tableName == name || ignoresCase && item.name.lowercased() == name.name.lowercased()
                 }
                 guard let item else {
-                    let others = there.prefix(20).map(\.name.name).joined(separator: ", ")
+                    let others = there.prefix(20).map(\.name).joined(separator: ", ")
                     throw CopyError(
                         "there was no table \(name) at that moment"
                             + (others.isEmpty ? "" : "; \(name.schema) had \(others)"))
                 }
-                guard item.kind.hasRows else {
+                guard item.hasRows else {
                     throw CopyError(
-                        "\(name) is a \(item.kind), not a table; restore its whole schema: --schema \(name.schema)")
+                        "\(name) is a \(item.isView ? "view" : "sequence"), not a table; restore its whole schema: --schema \(name.schema)"
+                    )
                 }
                 return item
             }
-        }
-    }
-
-    private func items(in schema: String) throws(SQLError) -> [Table] {
-        try session.execute(
-            """
-            SELECT TABLE_NAME, TABLE_TYPE, COALESCE(DATA_LENGTH + INDEX_LENGTH, 0) FROM information_schema.TABLES \
-            WHERE TABLE_SCHEMA = ? ORDER BY TABLE_NAME
-            """, [.string(schema)]
-        ).rows.compactMap { row in
-            guard let name = row[0] else { return nil }
-            let kind: TableType =
-                switch row[1] {
-                case "VIEW": .view
-                case "SEQUENCE": .sequence
-                case "SYSTEM VERSIONED": .versioned
-                default: .table
-                }
-            return Table(
-                name: TableName(schema: schema, name: name), kind: kind, bytes: row[2].flatMap { UInt64($0) } ?? 0)
         }
     }
 
@@ -77,23 +46,23 @@ struct BackedUpTables {
         return Self.renamed((shown.count > 1 ? shown[1] : nil) ?? "", "DATABASE", schema, SQLSession.quoted(name))
     }
 
-    func definition(of item: Table, as name: TableName) throws(SQLError) -> String {
-        var source = item.name
-        if request.areCopies, item.kind != .sequence {
+    func definition(of item: CatalogTable, as name: TableName) throws(SQLError) -> String {
+        var source = item.tableName
+        if request.areCopies, !item.isSequence {
             if case .tables = request.selection {
-                source = try withoutForeignKeys(item.name)
+                source = try withoutForeignKeys(item.tableName)
             } else {
-                try dropForeignKeysToOtherSchemas(of: item.name)
+                try dropForeignKeysToOtherSchemas(of: item.tableName)
             }
         }
-        let kind = item.kind == .sequence ? "SEQUENCE" : "TABLE"
+        let kind = item.isSequence ? "SEQUENCE" : "TABLE"
         try session.query("USE \(SQLSession.quoted(source.schema))")
-        let statement = try CreateTableStatement.read(source.quoted, isSequence: item.kind == .sequence, session)
+        let statement = try CreateTableStatement.read(source.quoted, isSequence: item.isSequence, session)
         let text = Self.renamed(statement, kind, source.name, name.quoted)
         // Column defaults name sequences with their schema, and the sequences are restored into the new one.
         guard case .schema = request.selection else { return text }
         return text.replacing(
-            "nextval(\(SQLSession.quoted(item.name.schema)).", with: "nextval(\(SQLSession.quoted(name.schema)).")
+            "nextval(\(SQLSession.quoted(item.schema)).", with: "nextval(\(SQLSession.quoted(name.schema)).")
     }
 
     private static func renamed(_ statement: String, _ kind: String, _ old: String, _ new: String) -> String {
@@ -119,8 +88,8 @@ struct BackedUpTables {
         for key in keys { try session.query("ALTER TABLE \(table.quoted) DROP FOREIGN KEY \(SQLSession.quoted(key))") }
     }
 
-    func nextValue(of sequence: Table) throws(SQLError) -> String {
-        try session.query("SELECT next_not_cached_value FROM \(sequence.name.quoted)").scalar ?? "1"
+    func nextValue(of sequence: CatalogTable) throws(SQLError) -> String {
+        try session.query("SELECT next_not_cached_value FROM \(sequence.quoted)").scalar ?? "1"
     }
 
     // MARK: Triggers, views and routines

@@ -123,12 +123,12 @@ package final class TableRestore: Sendable {
         var result = Result()
         do {
             try createSchemas(items, backup, session)
-            for item in items where item.kind == .sequence {
-                let name = request.newName(of: item.name)
+            for item in items where item.isSequence {
+                let name = request.newName(of: item.tableName)
                 try create(.sequence(name), by: try backup.definition(of: item, as: name), session)
                 try session.query("DO SETVAL(\(name.quoted), \(try backup.nextValue(of: item)), 0)")
             }
-            result.tables = try copyRows(of: items.filter(\.kind.hasRows), backup, session, source, progress)
+            result.tables = try copyRows(of: items.filter(\.hasRows), backup, session, source, progress)
         } catch {
             undo()
             guard (error as? SQLError)?.isOutcomeUnknown == true else { throw error }
@@ -144,9 +144,9 @@ package final class TableRestore: Sendable {
     }
 
     private func createSchemas(
-        _ items: [BackedUpTables.Table], _ backup: BackedUpTables, _ session: SQLSession
+        _ items: [CatalogTable], _ backup: BackedUpTables, _ session: SQLSession
     ) throws(SQLError) {
-        for schema in Set(items.map(\.name.schema)).sorted() {
+        for schema in Set(items.map(\.schema)).sorted() {
             let new = request.newSchema ?? schema
             let known = try session.execute(
                 "SELECT 1 FROM information_schema.SCHEMATA WHERE SCHEMA_NAME = ?", [.string(new)])
@@ -166,7 +166,7 @@ package final class TableRestore: Sendable {
     }
 
     private func copyRows(
-        of items: [BackedUpTables.Table], _ backup: BackedUpTables, _ session: SQLSession, _ source: SQLConfiguration,
+        of items: [CatalogTable], _ backup: BackedUpTables, _ session: SQLSession, _ source: SQLConfiguration,
         _ progress: (String) -> Void
     ) throws -> [TableResult] {
         guard !items.isEmpty else { return [] }
@@ -183,23 +183,21 @@ package final class TableRestore: Sendable {
         var tables: [TableResult] = []
         var renames: [String] = []
         for item in items {
-            let new = request.newName(of: item.name)
+            let new = request.newName(of: item.tableName)
             let unfinished = TableRestoreRequest.unfinishedName(of: new)
             try create(.table(unfinished), by: try backup.definition(of: item, as: unfinished), session)
-            try TableRowReader(schema: item.name.schema, name: item.name.name, isVersioned: item.kind == .versioned)
-                .read(
-                    reader, into: unfinished.quoted
-                ) { statement in
+            try TableRowReader(schema: item.schema, name: item.name, isVersioned: item.isVersioned)
+                .read(reader, into: unfinished.quoted) { statement in
                     try writers.write(statement)
                     sent += UInt64(statement.count)
                     guard ContinuousClock.now - reportedAt > .seconds(5) else { return }
                     reportedAt = .now
                     progress(
-                        "writing \(item.name) into the cluster: \(sent >> 20) MB"
+                        "writing \(item.tableName) into the cluster: \(sent >> 20) MB"
                             + (sent < total ? " of about \(total >> 20)" : ""))
                 }
             let count = try writers.finish()
-            tables.append(TableResult(table: "\(item.name)", restoredAs: "\(new)", rows: count - written))
+            tables.append(TableResult(table: "\(item.tableName)", restoredAs: "\(new)", rows: count - written))
             written = count
             renames.append("\(unfinished.quoted) TO \(new.quoted)")
         }

@@ -10,7 +10,7 @@ package protocol ByteSource {
 
 extension Descriptor: ByteSource {}
 
-/// Why a copy failed, in a sentence that says what to do.
+/// Why a copy or an import failed, in a sentence that says what to do.
 package struct CopyError: Error, CustomStringConvertible, Equatable {
     package var description: String
     package init(_ description: String) { self.description = description }

@@ -30,21 +30,3 @@ package final class WorkerThread<Value: Sendable>: Sendable {
         return try outcome.withLock { $0 }.get()
     }
 }
-
-extension ChildProcess {
-    package static func killAndReap(_ child: pid_t) {
-        Glibc.kill(child, SIGKILL)
-        _ = wait(for: child)
-    }
-
-    /// The line in the log file of a MariaDB tool that best explains its failure.
-    package static func lastError(in log: String) -> String {
-        let text = FileManager.default.contents(atPath: log).map { String(decoding: $0.suffix(4_096), as: UTF8.self) }
-        let lines = (text ?? "").split(separator: "\n")
-        // The first error is the cause, if the tool marks it; what follows are consequences.
-        let line =
-            lines.first { $0.contains("[ERROR]") } ?? lines.last { $0.contains("rror") } ?? lines.last
-            ?? "it printed nothing"
-        return "\(line) (see \(log))"
-    }
-}

@@ -1,3 +1,4 @@
+import ClusterCore
 import MariaDBClient
 
 /// Recognises the built-in databases and accounts that every server has, and that copies skip.
@@ -44,13 +45,28 @@ package struct CatalogTable {
     /// When the table was created or last altered.
     var createdAt = ""
 
+    package var hasRows: Bool { !isView && !isSequence }
     package var isView: Bool { type == "VIEW" }
     package var isSequence: Bool { type == "SEQUENCE" }
     package var isVersioned: Bool { type == "SYSTEM VERSIONED" }
+    package var tableName: TableName { TableName(schema: schema, name: name) }
     package var description: String { "\(schema).\(name)" }
     package var quoted: String { SQLSession.quoted(schema) + "." + SQLSession.quoted(name) }
     /// A text that changes when the table is altered or replaced.
     package var identity: String { "\(quoted) \(engine) \(createdAt)" }
+
+    /// Lists one schema, sorted by name. Reads only the types and the sizes, which here include the indexes.
+    package static func all(in schema: String, _ session: SQLSession) throws(SQLError) -> [CatalogTable] {
+        try session.execute(
+            """
+            SELECT TABLE_NAME, TABLE_TYPE, COALESCE(DATA_LENGTH + INDEX_LENGTH, 0) FROM information_schema.TABLES \
+            WHERE TABLE_SCHEMA = ? ORDER BY TABLE_NAME
+            """, [.string(schema)]
+        ).rows.compactMap { row in
+            guard let name = row[0] else { return nil }
+            return CatalogTable(schema: schema, name: name, bytes: UInt64(row[2] ?? "") ?? 0, type: row[1] ?? "")
+        }
+    }
 
     /// Lists everything outside the system databases, sorted by name.
     package static func all(_ session: SQLSession) throws(SQLError) -> [CatalogTable] {

@@ -47,11 +47,7 @@ package struct ComparedTable: Codable, Sendable, Equatable {
 
     /// A query for the key of the range's row number `rows`. It returns nothing if the range has fewer rows.
     func boundary(of range: Range, rows: Int) -> String {
-        let order = key.map(\.quoted).joined(separator: ", ")
-        return """
-            SELECT \(key.map(\.literal).joined(separator: ", ")) FROM \(quoted) FORCE INDEX (PRIMARY) \
-            WHERE \(condition(range)) ORDER BY \(order) LIMIT \(rows - 1), 1
-            """
+        "SELECT \(key.map(\.literal).joined(separator: ", ")) \(source(range)) \(keyOrder) LIMIT \(rows - 1), 1"
     }
 
     /// The part of `range` that holds its first `rows` rows; all of it if it has fewer.
@@ -61,17 +57,13 @@ package struct ComparedTable: Codable, Sendable, Equatable {
     }
 
     package func checksum(of range: Range, run: String, item: String) -> String {
-        """
-        INSERT INTO \(Self.results) SELECT '\(run)', '\(item)', COUNT(*), COALESCE(BIT_XOR(\(rowChecksum)), 0) \
-        FROM \(quoted) FORCE INDEX (PRIMARY) WHERE \(condition(range))
-        """
+        "INSERT INTO \(Self.results) SELECT '\(run)', '\(item)', \(countAndChecksum) \(source(range))"
     }
 
     /// A statement that stores one checksum for each row of the range, named after the row's key.
     package func rows(of range: Range, run: String) -> String {
         """
-        INSERT INTO \(Self.results) SELECT '\(run)', \(rowName), 1, \(rowChecksum) \
-        FROM \(quoted) FORCE INDEX (PRIMARY) WHERE \(condition(range)) \
+        INSERT INTO \(Self.results) SELECT '\(run)', \(rowName), 1, \(rowChecksum) \(source(range)) \
         ON DUPLICATE KEY UPDATE found = found + 1, crc = crc ^ VALUES(crc)
         """
     }
@@ -82,23 +74,19 @@ package struct ComparedTable: Codable, Sendable, Equatable {
     }
 
     /// A query that returns the range's checksum without storing it. Use it on snapshots of the same transaction.
-    package func sum(of range: Range) -> String {
-        """
-        SELECT '', COUNT(*), COALESCE(BIT_XOR(\(rowChecksum)), 0) \
-        FROM \(quoted) FORCE INDEX (PRIMARY) WHERE \(condition(range))
-        """
-    }
+    package func sum(of range: Range) -> String { "SELECT '', \(countAndChecksum) \(source(range))" }
 
     /// A query for the key and checksum of each of the range's first `rowsMax` rows.
     package func sums(of range: Range, rowsMax: Int) -> String {
-        """
-        SELECT \(rowName), 1, \(rowChecksum) FROM \(quoted) FORCE INDEX (PRIMARY) WHERE \(condition(range)) \
-        ORDER BY \(key.map(\.quoted).joined(separator: ", ")) LIMIT \(rowsMax)
-        """
+        "SELECT \(rowName), 1, \(rowChecksum) \(source(range)) \(keyOrder) LIMIT \(rowsMax)"
     }
 
     /// A query for the row count and checksum of the whole table.
-    package var wholeChecksum: String { "SELECT COUNT(*), COALESCE(BIT_XOR(\(rowChecksum)), 0) FROM \(quoted)" }
+    package var wholeChecksum: String { "SELECT \(countAndChecksum) FROM \(quoted)" }
+
+    private func source(_ range: Range) -> String { "FROM \(quoted) FORCE INDEX (PRIMARY) WHERE \(condition(range))" }
+    private var keyOrder: String { "ORDER BY " + key.map(\.quoted).joined(separator: ", ") }
+    private var countAndChecksum: String { "COUNT(*), COALESCE(BIT_XOR(\(rowChecksum)), 0)" }
 
     /// An SQL expression for a row's checksum. Hashing each column separately copes with NULL and with mixed character
     /// sets. CRC32 is linear: without the factor, the same change in two rows would cancel out in the XOR.

@@ -6,22 +6,17 @@ package struct TableNameRange: Codable, Sendable, Hashable {
         package var schema: String
         package var table: String
 
-        init(schema: String, table: String) {
-            self.schema = schema
-            self.table = table
-        }
-
         /// - Parameter row: A result row that starts with the schema and the table name.
         init?(_ row: [String?]) {
             guard let schema = row[0], let table = row[1] else { return nil }
-            self.init(schema: schema, table: table)
+            (self.schema, self.table) = (schema, table)
         }
 
         /// Parses `schema.table`; nil if the text has no dot.
         package init?(_ text: String) {
             let parts = text.split(separator: ".", maxSplits: 1)
             guard parts.count == 2 else { return nil }
-            self.init(schema: String(parts[0]), table: String(parts[1]))
+            (schema, table) = (String(parts[0]), String(parts[1]))
         }
 
         package var description: String { "\(schema).\(table)" }

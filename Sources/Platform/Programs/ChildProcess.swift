@@ -85,9 +85,11 @@ package enum ChildProcess {
     ///
     /// - Parameter outputFile: An existing file that receives standard output instead.
     /// - Parameter includesErrors: If false, standard error is discarded.
-    static func capture(_ arguments: [String], outputFile: String? = nil, includesErrors: Bool = true) throws -> (
-        status: Int32, text: String
-    ) {
+    package static func capture(_ arguments: [String], outputFile: String? = nil, includesErrors: Bool = true) throws
+        -> (
+            status: Int32, text: String
+        )
+    {
         let file = outputFile.map { Descriptor(open($0, O_WRONLY | O_CLOEXEC)) }
         if let outputFile, file?.number == -1 { throw ServerControlError.commandFailed("can't write \(outputFile)") }
         defer { file?.close() }
@@ -114,8 +116,7 @@ package enum ChildProcess {
         defer { unlink(output) }
         let pid = try spawn(["/bin/sh", "-c", command], log: output)
         guard let status = wait(for: pid, within: limit) else {
-            kill(pid, SIGKILL)
-            _ = wait(for: pid)
+            killAndReap(pid)
             throw .commandFailed("\(key) (\(command)) was still running after \(limit); it must return")
         }
         let text = FileManager.default.text(atPath: output) ?? ""
@@ -123,5 +124,21 @@ package enum ChildProcess {
             throw .commandFailed("\(key) (\(command)) failed with exit code \(status): \(text.suffix(600))")
         }
         return text
+    }
+
+    package static func killAndReap(_ child: pid_t) {
+        kill(child, SIGKILL)
+        _ = wait(for: child)
+    }
+
+    /// The line in the log file of a MariaDB tool that best explains its failure.
+    package static func lastError(in log: String) -> String {
+        let text = FileManager.default.contents(atPath: log).map { String(decoding: $0.suffix(4_096), as: UTF8.self) }
+        let lines = (text ?? "").split(separator: "\n")
+        // The first error is the cause, if the tool marks it; what follows are consequences.
+        let line =
+            lines.first { $0.contains("[ERROR]") } ?? lines.last { $0.contains("rror") } ?? lines.last
+            ?? "it printed nothing"
+        return "\(line) (see \(log))"
     }
 }

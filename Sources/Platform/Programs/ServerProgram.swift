@@ -3,11 +3,12 @@ import Probes
 
 /// Finds and runs MariaDB's executables on this machine.
 package enum ServerProgram {
-    /// Searches for an executable in `PATH` and in the server directories of Debian and Red Hat.
-    package static func find(_ name: String) -> String? {
+    /// Searches for an executable in `PATH`, then in `fallback`: by default, the server directories of Debian and Red Hat.
+    package static func find(
+        _ name: String, fallback: [String] = ["/usr/sbin", "/usr/local/sbin", "/usr/bin", "/usr/libexec"]
+    ) -> String? {
         let path = ProcessInfo.processInfo.environment["PATH"] ?? ""
-        let folders =
-            path.split(separator: ":").map(String.init) + ["/usr/sbin", "/usr/local/sbin", "/usr/bin", "/usr/libexec"]
+        let folders = path.split(separator: ":").map(String.init) + fallback
         return folders.map { "\($0)/\(name)" }.first { FileManager.default.isExecutableFile(atPath: $0) }
     }
 

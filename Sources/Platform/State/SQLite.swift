@@ -38,13 +38,6 @@ final class SQLite {
 
     deinit { sqlite3_close_v2(handle) }
 
-    /// Checkpoints SQLite's write-ahead log and closes the connection, which must not be used afterwards.
-    func close() throws(Failure) {
-        let code = sqlite3_close(handle)
-        guard code == SQLITE_OK else { throw failure(code) }
-        handle = nil
-    }
-
     /// Executes statements that return nothing.
     func execute(_ script: String) throws(Failure) {
         let code = sqlite3_exec(handle, script, nil, nil, nil)

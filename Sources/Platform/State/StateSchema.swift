@@ -101,7 +101,7 @@ extension StateStore {
     }
 
     /// Drops the legacy tables. Call it once the log has its own metadata file.
-    package func forgetPreviousLog() throws(StateStoreError) { try migrate() }
+    package func forgetPreviousLog() throws(StateStoreError) { try read { try StateSchema.migrate($0) } }
 
     private func lastMembership(_ db: SQLite, through lsn: Int64, _ term: Term) throws -> MembershipRecord? {
         let sql = "SELECT lsn, body FROM membership WHERE lsn <= ? ORDER BY lsn DESC LIMIT 1"

@@ -55,11 +55,6 @@ package final class StateStore: Sendable {
         guard verdict == "ok" else { throw .invalidData(path: path, what: verdict) }
     }
 
-    package func migrate() throws(StateStoreError) { try read { try StateSchema.migrate($0) } }
-
-    /// Closes the store, which must not be used afterwards.
-    func close() throws(StateStoreError) { try read { try $0.close() } }
-
     func read<Value: Sendable>(_ body: (SQLite) throws -> Value) throws(StateStoreError) -> Value {
         do { return try connection.withLock { try body($0) } } catch { throw StateStoreError(error, path: path) }
     }
