@@ -209,7 +209,7 @@ package final class Import: NodeComponent {
         let record = state.record
         try await runner().run { session throws(SQLError) in try ImportStateTable.update(record, session) }
         self.state = state
-        job.reset()
+        job.skipBackoff()
         worker?.finish(skippingComparison: skippingComparison)
     }
 

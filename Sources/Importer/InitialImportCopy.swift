@@ -51,7 +51,8 @@ struct InitialImportCopy {
     func copyRows(of tables: [CatalogTable], from snapshot: SQLSession) throws {
         var login = settings.cluster
         login.initStatements.append("SET SESSION autocommit = 1")
-        let writer = try InsertSession(login)
+        // Cancelling an import does not interrupt this session, so retries would delay `import abort`.
+        let writer = try InsertSession(login, attemptsMax: 1)
         defer { writer.close() }
         try snapshot.query("SET SESSION character_set_results = binary")
         for table in tables {

@@ -16,7 +16,7 @@ package final class JobRunner {
         self.logger = logger
     }
 
-    /// Registers a job. The runner keeps it for good, so call this once per component, not once per run.
+    /// Registers a job. The runner never releases it, so call this once per component, not once per run.
     package func makeJob(_ name: String, backoff: Backoff = .fixed(.zero)) -> Job {
         let job = Job(name, backoff: backoff, clock: clock, logger: logger)
         if isShutDown { job.shutDown() } else { jobs.append(job) }
@@ -111,12 +111,28 @@ package final class Job {
     /// Makes the job due after `delay`, in place of any earlier delay.
     package func postpone(by delay: Duration) { notBefore = clock.now + delay }
 
+    /// Cancels the run in progress and backs off as if it had failed, but reports no failure. Costly work that is
+    /// interrupted again and again then restarts less and less often.
+    package func abandon() {
+        if task?.isCancelled == false { backOff() }
+        cancel()
+        failure = nil
+    }
+
+    /// Makes the job due immediately. If it fails again, the backoff continues where it was.
+    package func skipBackoff() { (failure, notBefore) = (nil, .zero) }
+
     /// Clears the failure and the backoff.
     package func reset() { (failure, consecutiveFailures, notBefore) = (nil, 0, .zero) }
 
     fileprivate func shutDown() {
         isShutDown = true
         cancel()
+    }
+
+    private func backOff() {
+        consecutiveFailures += 1
+        postpone(by: backoff.delay(afterFailures: consecutiveFailures))
     }
 
     private func run(_ work: Work, attemptsMax: Int, onFailure: FailureHandler?) async -> State {
@@ -130,8 +146,7 @@ package final class Job {
             } catch {
                 if Task.isCancelled { return .cancelled }
                 failure = "\(error)"
-                consecutiveFailures += 1
-                postpone(by: backoff.delay(afterFailures: consecutiveFailures))
+                backOff()
                 if let onFailure { onFailure(error) } else { logger.debug("\(name) failed: \(error)") }
             }
         }

@@ -50,6 +50,19 @@ import Testing
         #expect(job.state == .finished)
     }
 
+    @Test func abandonedRunsBackOffWithoutAFailure() async {
+        for delay in [1, 2] {
+            job.startIfDue { try await clock.sleep(for: .seconds(60)) }
+            job.abandon()
+            job.abandon()
+            await job.waitUntilFinished()
+            await clock.run(for: .seconds(delay) - .milliseconds(1))
+            #expect(!job.isDue && job.failure == nil)
+            await clock.run(for: .milliseconds(1))
+            #expect(job.isDue)
+        }
+    }
+
     @Test func nothingRunsAfterShutdown() async {
         job.start {
             try await clock.sleep(for: .seconds(5))

@@ -37,6 +37,7 @@ package final class BackupService: NodeComponent {
     /// The state store key of the folder in which this member has seen the cluster's backups.
     private nonisolated static let folderKey = "backup_folder"
     /// How often the destination is read again. If somebody has deleted a backup, a new one may be due.
+    private static let recheckDelay = Duration.seconds(5)
     private static let catalogLifetime = Duration.seconds(3_600)
 
     /// Returns nil if no backup destination is configured.
@@ -74,7 +75,7 @@ package final class BackupService: NodeComponent {
     private func startDueJobs() async throws {
         guard coordinator.isAssignedHere else {
             baseBackup.abandon()
-            trial.job.cancel()
+            trial.job.abandon()
             (archiver.archivedThrough, archiver.archivedEvents) = (nil, nil)
             (catalog, newest, status) = (nil, nil, BackupStatus())
             return
@@ -92,7 +93,7 @@ package final class BackupService: NodeComponent {
         if isRequested {
             // `backup now` skips the backoff. It polls the status, where it must not find an old failure.
             (servedRequests, status.failure) = (coordinator.requests, nil)
-            baseBackup.job.reset()
+            baseBackup.job.skipBackoff()
         }
         if isRequested || schedule.isDue(last: newest.flatMap(BackupRecord.time), now: clock.date) {
             baseBackup.job.startIfDue({ try await self.takeBaseBackup(into: catalog) }, onFailure: failed)
@@ -176,6 +177,8 @@ package final class BackupService: NodeComponent {
 
     private func failed(_ error: any Error) {
         failures += 1
+        // A successful run of the archiver clears a transient failure from the status, so it comes soon.
+        if !archiver.job.isRunning, archiver.job.failure == nil { archiver.job.postpone(by: Self.recheckDelay) }
         // Reporting the missing key lets the leader assign the backups to a member that has it.
         if let key = (error as? BackupError)?.missingKey { status.key = "\(key)" }
         // Somebody may have changed the destination, so it is read again.

@@ -46,11 +46,7 @@ final class BaseBackup: NodeComponent {
     /// Cancels the backup in progress and clears the failures, when this member no longer takes the backups.
     func abandon() {
         pruneFailure = nil
-        guard job.isRunning || job.failure != nil else { return }
-        job.cancel()
-        job.reset()
-        // An assignment that flaps must not restart the backup each time.
-        job.postpone(by: Self.backoff.delay(afterFailures: 1))
+        job.abandon()
     }
 
     /// - Parameter limit: How long a backup that is spooled to the local disk waits for an unreachable destination.

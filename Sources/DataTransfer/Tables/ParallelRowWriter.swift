@@ -93,12 +93,15 @@ package final class InsertSession: @unchecked Sendable {
     private var packetBytesMax: Int
     /// Lowered when Galera refuses a write set, so that later statements are split without a failed attempt.
     private var batchBytesMax = Int.max
+    private let attemptsMax: Int
 
-    private static let attemptsMax = 60
     private static let packetOverheadBytes = 16
 
     /// Connects, and applies the session settings that ``TableRowReader`` needs after the login's own initial statements.
-    package init(_ login: SQLConfiguration, writeOversizedRow: OversizedRowWriter? = nil) throws(SQLError) {
+    package init(_ login: SQLConfiguration, attemptsMax: Int = 60, writeOversizedRow: OversizedRowWriter? = nil)
+        throws(SQLError)
+    {
+        self.attemptsMax = attemptsMax
         var login = login
         login.initStatements += Self.settings
         let session = try SQLSession(login)
@@ -163,7 +166,7 @@ package final class InsertSession: @unchecked Sendable {
         while true {
             do throws(SQLError) { return try session.query(bytes: statement).affectedRows } catch {
                 let transient: Set<UInt32> = [1047, 1205, 1213]
-                guard transient.contains(error.errno), attempt < Self.attemptsMax else { throw error }
+                guard transient.contains(error.errno), attempt < attemptsMax else { throw error }
                 usleep(attempt < 5 ? 10_000 : 500_000)
                 attempt += 1
             }

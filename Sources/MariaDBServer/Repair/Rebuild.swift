@@ -164,8 +164,8 @@ final class Rebuild: NodeComponent {
             let phase = transfer.withLock { $0?.phase }
             if !Task.isCancelled, phase == .preparing { circuitBreaker.couldNotPrepare("\(error)") }
             // A reported failure ends `wolfscale rebuild`. One interrupted transfer, as when the donor changes its
-            // role, is not reported, because the request stays and another donor can serve it.
-            if isDonorBusy || (requested != nil && phase == .copying && !isRetry) {
+            // role, is not reported if the request names no donor: it stays, and another donor can serve it.
+            if isDonorBusy || (requested != nil && requested?.from == nil && phase == .copying && !isRetry) {
                 logger.notice("the copy is tried again: \(error)")
                 transfer.withLock { $0 = nil }
             } else {

@@ -179,4 +179,9 @@ import Testing
                 for part in try BatchGroup.write([batch], ColumnarEventEncoder()) { bytes.writeImmutableBuffer(part) }
             }, read: { try BatchGroup.read($0, ColumnarEventDecoder.self).map(\.bytes) })
     }
+
+    @Test func aStateOfALaterReleaseIsOneThatDoesNotServe() throws {
+        let states = try JSONDecoder().decode([ServingState].self, from: Data(#"["none", "replica", "napping"]"#.utf8))
+        #expect(states == [.absent, .replica, .recovering])
+    }
 }
