@@ -89,18 +89,6 @@ public struct MemberAddition: Sendable, Hashable, Codable {
     public var site: String?
     /// The new member's node number. Defaults to the lowest free one.
     public var number: NodeNumber?
-
-    public init(
-        id: String, address: String, api: String? = nil, role: Role? = nil, site: String? = nil,
-        number: NodeNumber? = nil
-    ) {
-        self.id = id
-        self.address = address
-        self.api = api
-        self.role = role
-        self.site = site
-        self.number = number
-    }
 }
 
 public struct MembershipChange: Sendable, Hashable, Codable {

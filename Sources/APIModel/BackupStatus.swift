@@ -3,7 +3,7 @@ import ClusterCore
 /// The state of the backups, as reported by the member that takes them.
 public struct BackupStatus: Sendable, Hashable, Codable {
     /// The member that is currently responsible for backups.
-    public var member: String
+    public var member = ""
     /// The name of the newest full backup: its UTC time, such as `20261217-140500`.
     @OrNull public var lastCopy: String?
     /// The last LSN of the replicated log that has been archived.
@@ -41,22 +41,7 @@ public struct BackupStatus: Sendable, Hashable, Codable {
         case copyingMB = "copying_mb"
     }
 
-    public init(
-        member: String = "", lastCopy: String? = nil, loggedThrough: LSN? = nil, loggedAt: String? = nil,
-        restorableSince: String? = nil, restorableUntil: String? = nil, provenAt: String? = nil,
-        proofFailure: String? = nil, copyingMB: UInt64? = nil, failure: String? = nil
-    ) {
-        self.member = member
-        self.lastCopy = lastCopy
-        self.loggedThrough = loggedThrough
-        self.loggedAt = loggedAt
-        self.restorableSince = restorableSince
-        self.restorableUntil = restorableUntil
-        self.provenAt = provenAt
-        self.proofFailure = proofFailure
-        self.copyingMB = copyingMB
-        self.failure = failure
-    }
+    public init() {}
 }
 
 /// The body of `POST /cluster/restore-account`.

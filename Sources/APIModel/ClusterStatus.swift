@@ -87,27 +87,18 @@ public struct MemberStatus: Sendable, Hashable, Codable {
     }
 
     public init(
-        id: String, number: NodeNumber, role: Role, site: String, address: String, api: String, state: MemberState,
-        matchLSN: LSN? = nil, appliedLSN: LSN? = nil, lastContactMS: UInt64? = nil
+        _ member: Member, state: MemberState, matchLSN: LSN? = nil, appliedLSN: LSN? = nil, lastContactMS: UInt64? = nil
     ) {
-        self.id = id
-        self.number = number
-        self.role = role
-        self.site = site
-        self.address = address
-        self.api = api
+        id = member.id
+        number = member.number
+        role = member.role
+        site = member.site
+        address = member.address
+        api = member.api
         self.state = state
         self.matchLSN = matchLSN
         self.appliedLSN = appliedLSN
         self.lastContactMS = lastContactMS
-    }
-
-    public init(
-        _ member: Member, state: MemberState, matchLSN: LSN? = nil, appliedLSN: LSN? = nil, lastContactMS: UInt64? = nil
-    ) {
-        self.init(
-            id: member.id, number: member.number, role: member.role, site: member.site, address: member.address,
-            api: member.api, state: state, matchLSN: matchLSN, appliedLSN: appliedLSN, lastContactMS: lastContactMS)
     }
 }
 

@@ -18,22 +18,22 @@ public struct ReplicationLinkStatus: Sendable, Hashable, Codable {
     public var state: State
     @OrNull public var rttMS: Double?
     /// The link's compression: `zstd`, or `none` if batches are sent as they are stored in the log.
-    public var compression: String
+    public var compression = "none"
     /// The zstd compression level.
     @OrNull public var level: Int?
     /// The kernel's name of the TCP congestion control algorithm on the bulk connections.
     @OrNull public var congestion: String?
     /// Why the configured TCP congestion control algorithm could not be set.
     @OrNull public var congestionRefused: String?
-    public var streams: Int
+    public var streams = 0
     /// The total bytes sent to the member, before (`bytesRaw`) and after (`bytesWire`) the link's compression.
-    public var bytesRaw: UInt64
-    public var bytesWire: UInt64
+    public var bytesRaw: UInt64 = 0
+    public var bytesWire: UInt64 = 0
     /// The log bytes that were sent to the member more than once, counted at their stored size.
-    public var bytesResent: UInt64
+    public var bytesResent: UInt64 = 0
     /// The flow control credit: the bytes that this node may send before the member grants more.
-    public var creditBytes: UInt64
-    public var queuedBytes: UInt64
+    public var creditBytes: UInt64 = 0
+    public var queuedBytes: UInt64 = 0
     @OrNull public var obstacle: String?
     @OrNull public var lastFailure: String?
     /// The member's catch-up progress; nil unless it is far behind.
@@ -52,28 +52,9 @@ public struct ReplicationLinkStatus: Sendable, Hashable, Codable {
         case catchUp = "catch_up"
     }
 
-    public init(
-        peer: String, state: State, rttMS: Double? = nil, compression: String = "none", level: Int? = nil,
-        congestion: String? = nil, congestionRefused: String? = nil, streams: Int = 0, bytesRaw: UInt64 = 0,
-        bytesWire: UInt64 = 0, bytesResent: UInt64 = 0, creditBytes: UInt64 = 0, queuedBytes: UInt64 = 0,
-        obstacle: String? = nil, lastFailure: String? = nil, catchUp: CatchUpProgress? = nil
-    ) {
+    public init(peer: String, state: State) {
         self.peer = peer
         self.state = state
-        self.rttMS = rttMS
-        self.compression = compression
-        self.level = level
-        self.congestion = congestion
-        self.congestionRefused = congestionRefused
-        self.streams = streams
-        self.bytesRaw = bytesRaw
-        self.bytesWire = bytesWire
-        self.bytesResent = bytesResent
-        self.creditBytes = creditBytes
-        self.queuedBytes = queuedBytes
-        self.obstacle = obstacle
-        self.lastFailure = lastFailure
-        self.catchUp = catchUp
     }
 }
 

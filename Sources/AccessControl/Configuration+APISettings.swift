@@ -26,14 +26,6 @@ extension Configuration {
         return .here(api.tlsCA ?? own)
     }
 
-    package var apiData: HTTPDataConfiguration {
-        HTTPDataConfiguration(
-            readConsistency: proxy.readConsistency,
-            allowsStaleReads: proxy.staleReads == .allow,
-            causalTimeout: .milliseconds(Int64(proxy.causalTimeoutMs)),
-            queryTimeout: .milliseconds(Int64(api.queryTimeoutMs)), idempotencyHours: api.idempotencyHours)
-    }
-
     /// The SQL login for HTTP writes. Row lock waits are limited to the API's write timeout.
     package func writing(_ login: SQLConfiguration) -> SQLConfiguration {
         var login = login

@@ -23,7 +23,7 @@ package struct StandaloneProxyStatus: ProxyInformation {
         return .failing(reason: view.reason)
     }
 
-    package func status() async -> ProxyStatus {
+    package func status() async -> any Encodable & Sendable {
         let view = proxy.view
         return ProxyStatus(
             version: AgentVersion.text, clients: .init(connected: proxy.connectionCount, max: proxy.connectionsMax),
@@ -43,4 +43,39 @@ package struct StandaloneProxyStatus: ProxyInformation {
             ) { (["api": $0.api], $0.answers ? 1 : 0) },
         ] + (await proxy.metrics) + tls.metrics + ProcessMetrics.families()
     }
+}
+
+/// The response of `GET /status` on a standalone proxy.
+struct ProxyStatus: Encodable {
+    struct ClientConnections: Encodable {
+        var connected: Int
+        /// The client connection limit, `proxy.max_connections`.
+        var max: Int
+    }
+
+    struct Backend: Sendable, Hashable, Codable {
+        /// `host:port` of a database.
+        var address: String
+        /// The replica's relative share of reading sessions; nil for the leader's database.
+        var weight: Int?
+    }
+
+    struct MemberPollResult: Encodable {
+        /// The address of the member's HTTP API.
+        var api: String
+        /// Whether the member responded to the last poll.
+        var answers: Bool
+        /// Why the last poll of the member failed.
+        var reason: String?
+    }
+
+    var version: String
+    var clients: ClientConnections
+    /// The database that receives writes; nil if none is writable.
+    @OrNull var writes: Backend?
+    /// Why no database is writable.
+    var reason: String?
+    /// The databases that receive reads. If empty, reads go to the database that receives writes.
+    var reads: [Backend]
+    var members: [MemberPollResult]
 }

@@ -84,19 +84,19 @@ final class AccessAudit: Sendable {
             case .administer: .notice
             }
         guard context.logger.logLevel <= level else { return }
-        var metadata = Self.metadata(request, context)
-        metadata["by"] = "\(caller)"
-        metadata["status"] = "\(status)"
-        metadata["ms"] = "\((ContinuousClock.now - begun) / .milliseconds(1))"
+        let metadata: Logger.Metadata = [
+            "method": "\(request.method)", "path": "\(request.uri.path.prefix(200))",
+            "from": "\(Self.origin(request, context))", "by": "\(caller)", "status": "\(status)",
+            "ms": "\((ContinuousClock.now - begun) / .milliseconds(1))",
+        ]
         context.logger.log(level: level, "api", metadata: metadata)
     }
 
     func recordDenied(_ request: Request, _ context: APIContext, _ problem: Problem) {
-        let metadata = Self.metadata(request, context)
         let line = refusals.withLock { limiter in
             limiter.warn(
                 context.logger,
-                "the API refused \(request.method) \(request.uri.path.prefix(200)) of \(metadata["from"].map { "\($0)" } ?? "?"): "
+                "the API refused \(request.method) \(request.uri.path.prefix(200)) of \(Self.origin(request, context)): "
                     + "\(problem.status) \(problem.detail)")
         }
         if let line { journal(line) }
@@ -112,13 +112,6 @@ final class AccessAudit: Sendable {
     private static func origin(_ request: Request, _ context: APIContext) -> String {
         if context.principal == .member, let member = request.headers[.forwardedBy] { return member }
         return context.address ?? "the agent's socket"
-    }
-
-    private static func metadata(_ request: Request, _ context: APIContext) -> Logger.Metadata {
-        [
-            "method": "\(request.method)", "path": "\(request.uri.path.prefix(200))",
-            "from": "\(origin(request, context))",
-        ]
     }
 }
 

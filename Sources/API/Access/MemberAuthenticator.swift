@@ -1,3 +1,4 @@
+import ClusterCore
 import Cryptography
 import NIOCore
 import Synchronization
@@ -45,7 +46,7 @@ public final class MemberAuthenticator: Sendable {
     /// The current signing key for `member`. It is sent with each peer report, to that member only.
     public func key(for member: UInt16) -> String {
         let epoch = seconds() / Self.keyRotationSeconds
-        return "\(epoch) " + Hexadecimal.text(key(of: member, epoch: epoch))
+        return "\(epoch) " + key(of: member, epoch: epoch).hex
     }
 
     /// Stores the signing key that `member` sent.
@@ -108,6 +109,6 @@ public final class MemberAuthenticator: Sendable {
     }
 
     private static func signature(_ claims: String, _ request: String, _ key: [UInt8]) -> String {
-        Hexadecimal.text(Digest.sha256(Array("\(claims) \(request)".utf8), key: key))
+        Digest.sha256(Array("\(claims) \(request)".utf8), key: key).hex
     }
 }

@@ -31,8 +31,6 @@ public protocol ClusterInformation: Sendable {
     func waitForWrite(gtid: GTID?) async -> LSN?
     /// Generates a Snowflake ID, below 2^63, on this node.
     func nextID() async throws -> UInt64
-    /// Generates `count` Snowflake IDs in ascending order.
-    func nextIDs(_ count: Int) async throws -> [UInt64]
 
     /// The databases that can currently serve `POST /query`.
     func readTargets() async -> ReadTargets
@@ -75,51 +73,56 @@ public struct ReadTargets: Sendable {
 /// The administrative operations behind the HTTP API. Any node accepts a request. If the operation needs the leader, a
 /// follower throws ``AdministrationError/notLeader(_:)`` and the API forwards the request, one hop at most.
 public protocol ClusterAdministration: Sendable {
-    func addMember(_ request: MemberAddition) async throws(AdministrationError) -> MembershipChange
-    /// - Parameter id: the member's `node.id`.
-    func removeMember(id: String) async throws(AdministrationError) -> MembershipChange
+    /// - Returns: The response body, whose schema ``APIOperation`` names for each route.
+    func perform(_ command: AdministrationCommand) async throws(AdministrationError) -> any Encodable & Sendable
+}
+
+/// A decoded administrative request. Members are named by their `node.id`.
+public enum AdministrationCommand: Sendable {
+    case addMember(MemberAddition)
+    case removeMember(id: String)
     /// Changes a member's role and returns when the change is committed. A promoted learner votes once it has caught
     /// up.
-    func changeRole(id: String, _ request: RoleChangeRequest) async throws(AdministrationError) -> MembershipChange
-    /// Transfers leadership to `request.to` or to the best candidate. Returns when the new leader is known.
-    func switchover(_ request: SwitchoverRequest) async throws(AdministrationError) -> SwitchoverResult
+    case changeRole(id: String, RoleChangeRequest)
+    /// Transfers leadership to the requested member or to the best candidate. Returns when the new leader is known.
+    case switchover(SwitchoverRequest)
     /// Starts replacing a member's database with a copy of another member's. Returns when the member has been notified.
-    func rebuild(id: String, _ request: RebuildRequest) async throws(AdministrationError) -> MemberStatus
-    /// Suspends automatic repairs cluster-wide for the given seconds; 0 resumes them. Never forwarded to the leader.
-    func pause(_ request: PauseRequest) async throws(AdministrationError) -> PauseResult
-    /// Restarts this node's database to run another MariaDB release. Returns when the restart has begun. Never
-    /// forwarded to the leader.
-    func restartDatabase() async throws(AdministrationError) -> MemberStatus
-    /// Accepts this node's possibly incomplete database when no other can be copied. Never forwarded to the leader.
-    func trustDatabase() async throws(AdministrationError) -> MemberStatus
-
-    /// Renews this node's certificate, and its key if that was stolen. Never forwarded to the leader.
-    func renewCertificate(_ request: CertificateRenewalRequest) async throws(AdministrationError) -> RenewedCertificate
-    /// Forces a new quorum from this node alone after a majority of hosts is lost. Never forwarded to the leader.
-    func recover(_ request: RecoveryRequest) async throws(AdministrationError) -> RecoveryPlan
+    case rebuild(id: String, RebuildRequest)
     /// Starts comparing the members' rows. ``NodeStatus/verification`` reports the progress.
-    func verify(_ request: VerificationRequest) async throws(AdministrationError) -> VerificationStatus
-    /// Cancels the data verification that is in progress.
-    func stopVerification() async throws(AdministrationError) -> VerificationStatus
+    case verify(VerificationRequest)
+    case stopVerification
     /// Starts, inspects, finishes or aborts the import of a running server's data into the cluster.
-    func importData(_ request: ImportRequest) async throws(AdministrationError) -> ImportStatus
+    case importData(ImportRequest)
     /// Creates a temporary database account for a command that restores tables.
-    func makeRestoreAccount(_ request: RestoreAccountRequest) async throws(AdministrationError) -> RestoreAccount
-    /// Starts a full backup of this node's database. Never forwarded to the leader.
-    func backUp() async throws(AdministrationError) -> BackupStatus
-    /// Resumes this node's bridge site after an administrator fixed the cause of a stop. Never forwarded to the leader.
-    func retryBridge(_ request: BridgeRetryRequest) async throws(AdministrationError) -> BridgeRetry
-    /// Starts replacing the data of this node's bridge site with the other site's. Never forwarded to the leader.
-    func reloadSite(_ request: SiteReloadRequest) async throws(AdministrationError) -> SiteReloadStatus
-    func siteReload() async throws(AdministrationError) -> SiteReloadStatus
-    /// The conflicting row that stopped the applier of this node's site. Never forwarded to the leader.
-    func bridgeConflict() async throws(AdministrationError) -> BridgeConflict
-    /// This node's exports of orphaned transactions, oldest first. Orphan requests are never forwarded to the leader.
-    func orphanExports() async throws(AdministrationError) -> [OrphanExportSummary]
-    /// - Parameter first: ``OrphanPage/next`` of the previous page, or 0.
-    func orphans(in export: String, from first: Int) async throws(AdministrationError) -> OrphanPage
+    case makeRestoreAccount(RestoreAccountRequest)
+
+    // MARK: Commands that are never forwarded to the leader
+
+    /// Suspends automatic repairs cluster-wide for the given seconds; 0 resumes them.
+    case pause(PauseRequest)
+    /// Restarts this node's database to run another MariaDB release. Returns when the restart has begun.
+    case restartDatabase
+    /// Accepts this node's possibly incomplete database when no other can be copied.
+    case trustDatabase
+    /// Renews this node's certificate, and its key if that was stolen.
+    case renewCertificate(CertificateRenewalRequest)
+    /// Forces a new quorum from this node alone after a majority of hosts is lost.
+    case recover(RecoveryRequest)
+    /// Starts a full backup.
+    case backUp
+    /// Resumes this node's bridge site after an administrator fixed the cause of a stop.
+    case retryBridge(BridgeRetryRequest)
+    /// Starts replacing the data of this node's bridge site with the other site's.
+    case reloadSite(SiteReloadRequest)
+    case showSiteReload
+    /// Returns the conflicting row that stopped the applier of this node's site.
+    case showBridgeConflict
+    /// Lists this node's exports of orphaned transactions, oldest first.
+    case listOrphanExports
+    /// Returns a page of orphaned transactions. `from` is ``OrphanPage/next`` of the previous page, or 0.
+    case showOrphans(export: String, from: Int)
     /// Writes an export's transactions to the primary, and lets a diverged site rejoin. Returns when that is done.
-    func applyOrphans(in export: String, _ request: OrphanRequest) async throws(AdministrationError) -> OrphanReport
+    case applyOrphans(export: String, OrphanRequest)
     /// Discards an export's orphaned transactions and lets a diverged site rejoin. The files are kept.
-    func discardOrphans(in export: String, _ request: OrphanRequest) async throws(AdministrationError) -> OrphanReport
+    case discardOrphans(export: String, OrphanRequest)
 }

@@ -169,13 +169,8 @@ extension SQLValue {
         case .bool(let value): self = .int64(value ? 1 : 0)
         case .number(let digits): self = try SQLValue.number(digits, field: field)
         case .string(let text): self = .string(text)
-        case .array: self = .string(json.text)
-        case .object(let members):
-            if SQLValue.isBinary(members) {
-                self = try SQLValue.binary(members[0], field: field)
-            } else {
-                self = .string(json.text)
-            }
+        case .object(let members) where SQLValue.isBinary(members): self = try SQLValue.binary(members[0], field: field)
+        case .array, .object: self = .string(json.text)
         }
     }
 
@@ -254,16 +249,11 @@ struct QualifiedTable: Sendable, Hashable {
 
     init(_ text: String, field: String = "table") throws(Problem) {
         let parts = text.split(separator: ".", omittingEmptySubsequences: false)
-        switch parts.count {
-        case 1:
-            schema = nil
-            table = try SQLIdentifier(parts[0], field: field)
-        case 2:
-            schema = try SQLIdentifier(parts[0], field: field)
-            table = try SQLIdentifier(parts[1], field: field)
-        default:
+        guard parts.count <= 2, let name = parts.last else {
             throw .badRequest("\(field): '\(text)' is neither a table nor database.table")
         }
+        schema = parts.count == 2 ? try SQLIdentifier(parts[0], field: field) : nil
+        table = try SQLIdentifier(name, field: field)
     }
 
     var quoted: String { schema.map { "\($0.quoted).\(table.quoted)" } ?? table.quoted }

@@ -11,40 +11,40 @@ struct AdministrationRoutes {
     private let timeout = Duration.seconds(60)
 
     func add(to router: RouterGroup<APIContext>) {
-        router.post("/cluster/members", use: handler(needsBody: true, addMember))
+        router.post("/cluster/members", use: handler(needsBody: true) { .addMember($0) })
         router.delete("/cluster/members/{id}") { request, context in
             let id = try context.parameters.require("id")
-            return try await respond(to: request) { (_: EmptyBody) in try await administration.removeMember(id: id) }
+            return try await respond(to: request) { (_: EmptyBody) in .removeMember(id: id) }
         }
         router.post("/cluster/members/{id}/role") { request, context in
             let id = try context.parameters.require("id")
-            return try await respond(to: request, needsBody: true) { try await administration.changeRole(id: id, $0) }
+            return try await respond(to: request, needsBody: true) { .changeRole(id: id, $0) }
         }
         router.post("/cluster/members/{id}/rebuild") { request, context in
             let id = try context.parameters.require("id")
-            return try await respond(to: request) { try await rebuild(id: id, $0) }
+            return try await respond(to: request) { .rebuild(id: id, $0) }
         }
-        router.post("/cluster/restart-database", use: handler(withoutBody: administration.restartDatabase))
-        router.post("/cluster/trust-database", use: handler(withoutBody: administration.trustDatabase))
-        router.post("/cluster/pause", use: handler(needsBody: true, pause))
-        router.post("/cluster/recover", use: handler(administration.recover))
-        router.post("/cluster/verify", use: handler(administration.verify))
-        router.delete("/cluster/verify", use: handler(withoutBody: administration.stopVerification))
-        router.post("/cluster/import", use: handler(needsBody: true, administration.importData))
-        router.post("/cluster/restore-account", use: handler(needsBody: true, administration.makeRestoreAccount))
-        router.post("/cluster/switchover", use: handler(administration.switchover))
-        router.post("/certificate/renew", use: handler(administration.renewCertificate))
-        router.post("/backup", use: handler(withoutBody: administration.backUp))
-        router.get("/bridge/conflict", use: handler(withoutBody: administration.bridgeConflict))
-        router.post("/bridge/reload", use: handler(administration.reloadSite))
-        router.post("/bridge/retry", use: handler(administration.retryBridge))
+        router.post("/cluster/restart-database", use: handler(for: .restartDatabase))
+        router.post("/cluster/trust-database", use: handler(for: .trustDatabase))
+        router.post("/cluster/pause", use: handler(needsBody: true) { .pause($0) })
+        router.post("/cluster/recover", use: handler { .recover($0) })
+        router.post("/cluster/verify", use: handler { .verify($0) })
+        router.delete("/cluster/verify", use: handler(for: .stopVerification))
+        router.post("/cluster/import", use: handler(needsBody: true) { .importData($0) })
+        router.post("/cluster/restore-account", use: handler(needsBody: true) { .makeRestoreAccount($0) })
+        router.post("/cluster/switchover", use: handler { .switchover($0) })
+        router.post("/certificate/renew", use: handler { .renewCertificate($0) })
+        router.post("/backup", use: handler(for: .backUp))
+        router.get("/bridge/conflict", use: handler(for: .showBridgeConflict))
+        router.post("/bridge/reload", use: handler { .reloadSite($0) })
+        router.post("/bridge/retry", use: handler { .retryBridge($0) })
         addOrphans(to: router)
     }
 
     /// Registers the routes that only report a job's progress, and so need no admin role.
     func addStatus(to router: RouterGroup<APIContext>) {
-        router.get("/bridge/reload", use: handler(withoutBody: administration.siteReload))
-        router.get("/cluster/import", use: handler(withoutBody: importStatus))
+        router.get("/bridge/reload", use: handler(for: .showSiteReload))
+        router.get("/cluster/import", use: handler(for: .importData(ImportRequest(.status))))
     }
 
     /// Registers `/orphans`. The responses contain row data, so even reading them needs the admin role.
@@ -53,46 +53,32 @@ struct AdministrationRoutes {
             let name = try context.parameters.require("name")
             return name.removingPercentEncoding ?? name
         }
-        router.get("/orphans", use: handler(withoutBody: administration.orphanExports))
+        router.get("/orphans", use: handler(for: .listOrphanExports))
         router.get("/orphans/{name}") { request, context in
             guard let first = Int(request.uri.queryParameters["from"] ?? "0"), first >= 0 else {
                 throw Problem.badRequest("The parameter 'from' must be a whole number, 0 or more.")
             }
-            return try await respond(to: request) { (_: EmptyBody) in
-                try await administration.orphans(in: export(context), from: first)
-            }
+            let name = try export(context)
+            return try await respond(to: request) { (_: EmptyBody) in .showOrphans(export: name, from: first) }
         }
         router.post("/orphans/{name}/apply") { request, context in
-            try await respond(to: request) { try await administration.applyOrphans(in: export(context), $0) }
+            try await respond(to: request) { .applyOrphans(export: try export(context), $0) }
         }
         router.post("/orphans/{name}/discard") { request, context in
-            try await respond(to: request) { try await administration.discardOrphans(in: export(context), $0) }
+            try await respond(to: request) { .discardOrphans(export: try export(context), $0) }
         }
     }
 
-    private func addMember(_ request: MemberAddition) async throws -> MembershipChange {
-        guard !request.id.isEmpty, !request.address.isEmpty else {
-            throw Problem.badRequest("The fields 'id' and 'address' must not be empty.")
+    private func validate(_ command: AdministrationCommand) throws(Problem) {
+        if case .addMember(let request) = command, request.id.isEmpty || request.address.isEmpty {
+            throw .badRequest("The fields 'id' and 'address' must not be empty.")
         }
-        return try await administration.addMember(request)
-    }
-
-    private func rebuild(id: String, _ request: RebuildRequest) async throws -> MemberStatus {
-        guard request.rateMB.map({ $0 > 0 && $0 < 1e6 }) ?? true else {
-            throw Problem.badRequest("The field 'rate_mb' must be a number above 0.")
+        if case .rebuild(_, let request) = command, let rate = request.rateMB, !(rate > 0 && rate < 1e6) {
+            throw .badRequest("The field 'rate_mb' must be a number above 0.")
         }
-        return try await administration.rebuild(id: id, request)
-    }
-
-    private func pause(_ request: PauseRequest) async throws -> PauseResult {
-        guard (0...7 * 86_400).contains(request.seconds) else {
-            throw Problem.badRequest("The field 'seconds' must be from 0 to 604800.")
+        if case .pause(let request) = command, !(0...7 * 86_400).contains(request.seconds) {
+            throw .badRequest("The field 'seconds' must be from 0 to 604800.")
         }
-        return try await administration.pause(request)
-    }
-
-    private func importStatus() async throws -> ImportStatus {
-        try await administration.importData(ImportRequest(.status))
     }
 
     // MARK: Decoding and forwarding
@@ -101,25 +87,24 @@ struct AdministrationRoutes {
     private typealias RouteHandler = @Sendable (Request, APIContext) async throws -> Response
 
     private func handler<Body: Decodable & Sendable>(
-        needsBody: Bool = false, _ operation: @escaping @Sendable (Body) async throws -> some Encodable & Sendable
+        needsBody: Bool = false, _ makeCommand: @escaping @Sendable (Body) -> AdministrationCommand
     ) -> RouteHandler {
-        { request, _ in try await respond(to: request, needsBody: needsBody, operation) }
+        { request, _ in try await respond(to: request, needsBody: needsBody, makeCommand) }
     }
 
-    private func handler(
-        withoutBody operation: @escaping @Sendable () async throws -> some Encodable & Sendable
-    ) -> RouteHandler {
-        handler { (_: EmptyBody) in try await operation() }
-    }
+    private func handler(for command: AdministrationCommand) -> RouteHandler { handler { (_: EmptyBody) in command } }
 
-    /// Runs `operation` with the decoded body, or forwards the request if it needs the leader. An empty body counts as `{}`.
+    /// Runs the request's command, or forwards the request if it needs the leader. An empty body counts as `{}`.
     private func respond<Body: Decodable>(
-        to request: Request, needsBody: Bool = false, _ operation: (Body) async throws -> some Encodable
+        to request: Request, needsBody: Bool = false, _ makeCommand: (Body) throws -> AdministrationCommand
     ) async throws -> Response {
         try await intake.receive(request, needsBody: needsBody) { body in
-            do {
-                return APIResponse.json(try await operation(decode(Body.self, body)))
-            } catch let error as AdministrationError {
+            let command = try makeCommand(decode(Body.self, body))
+            try validate(command)
+            do throws(AdministrationError) {
+                let result = try await administration.perform(command)
+                return APIResponse.json(result)
+            } catch {
                 guard case .notLeader(let target?) = error else { throw Problem(error) }
                 return try await forward(request, body: body, to: target)
             }

@@ -18,15 +18,8 @@ struct RequestIntake: Sendable {
         if let announced, announced > bodyBytesMax { throw tooLarge }
         if needsBody || (announced ?? 0) > 0 { try RequestIntake.checkType(request) }
         var reservation = try budget.begin()
-        do {
-            let body = try await collect(request.body, &reservation)
-            let response = try await handle(body)
-            budget.end(reservation)
-            return response
-        } catch {
-            budget.end(reservation)
-            throw error
-        }
+        defer { budget.end(reservation) }
+        return try await handle(collect(request.body, &reservation))
     }
 
     private func collect(_ body: RequestBody, _ reservation: inout RequestBodyBudget.Reservation) async throws
@@ -74,7 +67,7 @@ final class RequestBodyBudget: Sendable {
 
     /// One request's share of the budget: its slot and the body bytes read so far. Release it with
     /// ``RequestBodyBudget/end(_:)``.
-    struct Reservation: ~Copyable {
+    struct Reservation {
         fileprivate var bytes = 0
     }
 
@@ -98,10 +91,9 @@ final class RequestBodyBudget: Sendable {
         reservation.bytes += bytes
     }
 
-    func end(_ reservation: consuming Reservation) {
-        let bytes = reservation.bytes
+    func end(_ reservation: Reservation) {
         state.withLock { state in
-            state.bytes -= bytes
+            state.bytes -= reservation.bytes
             state.requests -= 1
         }
     }

@@ -66,10 +66,10 @@ struct HealthRoutes {
 
     static func response(_ health: Health, showsReason: Bool) -> Response {
         switch health {
-        case .ok: return APIResponse.json(HealthResponse(status: "ok"))
+        case .ok: return APIResponse.json(["status": "ok"])
         case .failing(let reason):
-            let response = HealthResponse(status: "failing", reason: showsReason ? reason : nil)
-            return APIResponse.json(response, status: .serviceUnavailable)
+            let body = showsReason ? ["status": "failing", "reason": reason] : ["status": "failing"]
+            return APIResponse.json(body, status: .serviceUnavailable)
         }
     }
 }
@@ -80,9 +80,4 @@ extension AccessPolicy {
         await context.identifyCaller(of: request)
         return refusal(.read, peer: context.peer, authority: request.head.authority, headers: request.headers) == nil
     }
-}
-
-private struct HealthResponse: Encodable {
-    var status: String
-    var reason: String?
 }

@@ -68,18 +68,16 @@ struct SnowflakeIDRoutes {
                     "count must be a whole number from 1 to \(SnowflakeIDRoutes.countMax), not '\(text.prefix(40))'.")
             }
             let integers = try BigIntegerEncoding(request) ?? .number
-            let ids: [UInt64]
+            var ids: [UInt64] = []
             do {
-                ids = try await cluster.nextIDs(count)
+                while ids.count < count { ids.append(try await cluster.nextID()) }
             } catch {
                 throw Problem.unavailable("No identifiers could be made: \(error)", retryAfterSeconds: 1)
             }
             switch integers {
-            case .number: return APIResponse.json(GeneratedIDs(ids: ids))
-            case .string: return APIResponse.json(GeneratedIDs(ids: ids.map { String($0) }))
+            case .number: return APIResponse.json(["ids": ids])
+            case .string: return APIResponse.json(["ids": ids.map { String($0) }])
             }
         }
     }
-
-    private struct GeneratedIDs<ID: Encodable>: Encodable { var ids: [ID] }
 }

@@ -73,39 +73,24 @@ extension Problem {
 
 /// The HTTP methods that each path supports, to tell 405 Method Not Allowed from 404 Not Found.
 final class AllowedMethods: Sendable {
-    private struct RoutePattern {
-        /// The path's segments. A parameter such as `{id}` is nil and matches any segment.
-        var segments: [String?]
-        var methods: Set<String>
-    }
-
-    private let routes = Mutex<[RoutePattern]>([])
+    private let routes = Mutex<[(pattern: [Substring], method: String)]>([])
 
     /// Records the router's routes. Call this after all routes have been added.
     func record(from router: Router<APIContext>) {
-        var methods: [String: Set<String>] = [:]
-        for route in router.routes {
-            methods["\(route.path)", default: []].insert(route.method.rawValue)
-            // The router generates HEAD routes only later, when its responder is built.
-            if route.method == .get { methods["\(route.path)", default: []].insert("HEAD") }
-        }
-        let patterns = methods.map { path, methods in
-            RoutePattern(segments: Self.segments(path).map { $0.hasPrefix("{") ? nil : $0 }, methods: methods)
-        }
-        routes.withLock { $0 = patterns }
+        let recorded = router.routes.map { (pattern: "\($0.path)".split(separator: "/"), method: $0.method.rawValue) }
+        routes.withLock { $0 = recorded }
     }
 
     /// - Returns: The path's HTTP methods, sorted; empty if no route has this path.
     func methods(for path: String) -> [String] {
-        let segments = Self.segments(path)
-        let found = routes.withLock { routes in
-            routes.filter { pattern in
-                pattern.segments.count == segments.count
-                    && zip(pattern.segments, segments).allSatisfy { $0 == nil || $0 == $1 }
-            }
+        let segments = path.split(separator: "/")
+        // A parameter such as `{id}` matches any segment.
+        let found = routes.withLock { $0 }.filter { route in
+            route.pattern.elementsEqual(segments) { $0.hasPrefix("{") || $0 == $1 }
         }
-        return Set(found.flatMap(\.methods)).sorted()
+        var methods = Set(found.map(\.method))
+        // The router generates HEAD routes only later, when its responder is built.
+        if methods.contains("GET") { methods.insert("HEAD") }
+        return methods.sorted()
     }
-
-    private static func segments(_ path: String) -> [String] { path.split(separator: "/").map(String.init) }
 }

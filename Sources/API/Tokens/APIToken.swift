@@ -1,3 +1,4 @@
+import ClusterCore
 import Cryptography
 import Foundation
 
@@ -81,27 +82,20 @@ public struct IssuedToken: Sendable, CustomStringConvertible {
     public var description: String { "\(Self.prefix)\(id)_***" }
 
     /// The SHA-256 of the full token, in hexadecimal.
-    var digest: String { Hexadecimal.text(Digest.sha256(Array(text.utf8))) }
+    var digest: String { Digest.sha256(Array(text.utf8)).hex }
 }
 
-enum Hexadecimal {
+package enum Hexadecimal {
     /// 64 random bits as 16 hexadecimal digits.
-    static func randomID() -> String { String(UInt64.random(in: 0 ... .max), radix: 16).leftPadded(to: 16) }
-
-    static func text(_ bytes: some Sequence<UInt8>) -> String {
-        bytes.map { String($0, radix: 16).leftPadded(to: 2) }.joined()
+    static func randomID() -> String {
+        let digits = String(UInt64.random(in: 0 ... .max), radix: 16)
+        return String(repeating: "0", count: 16 - digits.count) + digits
     }
 
-    static func bytes(_ text: some StringProtocol) -> [UInt8]? {
+    package static func bytes(_ text: some StringProtocol) -> [UInt8]? {
         let digits = text.compactMap(\.hexDigitValue)
         guard digits.count == text.count, digits.count.isMultiple(of: 2) else { return nil }
         return stride(from: 0, to: digits.count, by: 2).map { UInt8(digits[$0] << 4 | digits[$0 + 1]) }
-    }
-}
-
-extension String {
-    fileprivate func leftPadded(to length: Int) -> String {
-        String(repeating: "0", count: Swift.max(0, length - count)) + self
     }
 }
 

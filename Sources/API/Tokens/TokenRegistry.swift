@@ -1,3 +1,4 @@
+import ClusterCore
 import Cryptography
 import Foundation
 import Synchronization
@@ -104,7 +105,7 @@ public struct TokenRegistry: Sendable, Equatable {
     /// A hash of all token records, equal on two members exactly when their records are.
     public var fingerprint: String {
         let lines = byID.keys.sorted().map { byID[$0]?.canonicalText ?? "" }.joined()
-        return Hexadecimal.text(Digest.sha256(Array(lines.utf8)).prefix(16))
+        return Digest.sha256(Array(lines.utf8)).prefix(16).hex
     }
 
     // MARK: Validating a token

@@ -86,7 +86,7 @@ struct TableMetadata: Sendable, Hashable {
     var key: String?
     /// Whether the primary key is a BIGINT that the server does not fill in. An insert that omits it gets a Snowflake
     /// ID.
-    var wantsSnowflake: Bool
+    var wantsSnowflake = false
 
     /// Reads the metadata from `information_schema`. A table that does not exist is reported as having no key.
     init(_ table: QualifiedTable, _ session: SQLSession) throws(SQLError) {
@@ -97,11 +97,7 @@ struct TableMetadata: Sendable, Hashable {
             WHERE TABLE_SCHEMA = COALESCE(?, DATABASE()) AND TABLE_NAME = ? AND COLUMN_KEY = 'PRI'
             """, [schema, .string(table.table.name)]
         ).rows
-        guard columns.count == 1, let column = columns.first else {
-            key = nil
-            wantsSnowflake = false
-            return
-        }
+        guard columns.count == 1, let column = columns.first else { return }
         key = column[0]
         wantsSnowflake =
             column[1]?.lowercased() == "bigint" && column[2]?.lowercased().contains("auto_increment") != true
@@ -118,13 +114,8 @@ final class TableMetadataCache: Sendable {
     }
 
     private let entries = Mutex<[QualifiedTable: CacheEntry]>([:])
-    private let lifetime: Duration
-    private let entriesMax: Int
-
-    init(lifetime: Duration = .seconds(10), entriesMax: Int = 4096) {
-        self.lifetime = lifetime
-        self.entriesMax = entriesMax
-    }
+    private let lifetime = Duration.seconds(10)
+    private let entriesMax = 4096
 
     subscript(table: QualifiedTable) -> TableMetadata? {
         entries.withLock { entries in

@@ -127,10 +127,7 @@ struct WriteOperation: Sendable, Hashable {
         expectRows = try fields.optionalInteger("expect_rows", in: 0...UInt64(Int64.max))
     }
 
-    init(_ mutation: Mutation, expectRows: UInt64? = nil) {
-        self.mutation = mutation
-        self.expectRows = expectRows
-    }
+    init(_ mutation: Mutation) { self.mutation = mutation }
 }
 
 extension Problem {

@@ -13,6 +13,7 @@ import Proxy
 import Reconciler
 import ReplicatedLog
 import Replication
+import ServiceLifecycle
 import TLS
 import WANLink
 
@@ -24,20 +25,8 @@ struct AgentAssembly {
     let clock = SystemClock()
     let threads = NIOThreadPool(numberOfThreads: 4)
 
-    struct Agent {
-        var service: NodeService
-        /// Nil when `api.enabled` is false.
-        var api: HTTPAPI?
-        /// Nil when `proxy.enabled` is false.
-        var proxy: MySQLProxy?
-    }
-
-    init(configuration: Configuration, logger: Logger) {
-        self.configuration = configuration
-        self.logger = logger
-    }
-
-    func assemble(_ mode: StartMode) async throws -> Agent {
+    /// - Returns: The node, then the HTTP API and the proxy if they are enabled.
+    func assemble(_ mode: StartMode) async throws -> (node: NodeService, listeners: [any Service]) {
         threads.start()
         let directory = try DataDirectory.open(configuration.node.dataDirectory)
         if case .join(let address, .some(let token)) = mode {
@@ -68,15 +57,10 @@ struct AgentAssembly {
         if start.isCopyQuicker { await node.backend.serverRepair?.beginWithCopy() }
 
         let readiness = ServiceReadiness(awaiting: services) { SystemdNotifier.send("READY=1\nSTATUS=running") }
-        let proxy =
-            configuration.proxy.enabled
-            ? try await ProxyAssembly(configuration: configuration, logger: logger).make(node, readiness) : nil
-        let api =
-            configuration.api.enabled
-            ? try await APIAssembly(configuration: configuration, logger: logger).make(node, readiness, proxy) : nil
-        return Agent(
-            service: NodeService(node: node, directory: directory, failures: failures, readiness: readiness), api: api,
-            proxy: proxy)
+        let proxy = configuration.proxy.enabled ? try await makeProxy(node, readiness) : nil
+        let api = configuration.api.enabled ? try await makeAPI(node, readiness, proxy) : nil
+        let service = NodeService(node: node, directory: directory, failures: failures, readiness: readiness)
+        return (service, ([api, proxy] as [(any Service)?]).compactMap(\.self))
     }
 
     private var services: Set<ServiceReadiness.Service> {
@@ -124,9 +108,7 @@ struct AgentAssembly {
     private func startServer(of relay: Relay, _ identity: MemberIdentity, _ tls: ServiceTLS) async throws
         -> BinlogServer
     {
-        guard let bind = PeerAddress(configuration.relay.bindAddress) else {
-            throw AgentError("relay.bind_address = \(configuration.relay.bindAddress) is not host:port")
-        }
+        let bind = try PeerAddress(configuration.relay.bindAddress, setting: "relay.bind_address")
         let credentials = Credentials(user: "wolfscale_relay", password: identity.clusterSecret.prefix(16).hex)
         var settings = BinlogServer.Configuration(
             host: bind.host, port: bind.port, credentials: credentials,

@@ -28,24 +28,26 @@ package enum StartMode: Sendable, Equatable {
 /// - Parameter stopsOnHangup: SIGHUP stops an agent that runs in a terminal. Otherwise it reloads certificates and
 ///   keys.
 package func runAgent(configuration: Configuration, mode: StartMode, stopsOnHangup: Bool = false) async throws {
+    let logger = prepareProcess(stopsOnHangup: stopsOnHangup)
+    let (node, listeners) = try await AgentAssembly(configuration: configuration, logger: logger).assemble(mode)
+    try await serve(node, listeners, stopsOnHangup: stopsOnHangup, logger: logger)
+}
+
+/// Sets up signals, the allocator and metrics for an agent or a standalone proxy, and returns its logger.
+func prepareProcess(stopsOnHangup: Bool = false) -> Logger {
     if !stopsOnHangup { ReloadSignal.trap() }
     AllocatorTuning.apply()
     ProcessMetrics.begin()
-    let logger = Logger(label: "wolfscale")
-    let agent = try await AgentAssembly(configuration: configuration, logger: logger).assemble(mode)
-    // Services stop in reverse order, so the API refuses new requests before the node hands leadership over.
-    var services: [ServiceGroupConfiguration.ServiceConfiguration] = [.init(service: agent.service)]
-    if let api = agent.api {
-        services.append(.init(service: api, failureTerminationBehavior: .gracefullyShutdownGroup))
-    }
-    if let proxy = agent.proxy {
-        services.append(.init(service: proxy, failureTerminationBehavior: .gracefullyShutdownGroup))
-    }
-    let group = ServiceGroup(
-        configuration: .init(
-            services: services,
-            gracefulShutdownSignals: [.sigterm, .sigint] + (stopsOnHangup ? [.sighup] : []), logger: logger))
-    try await group.run()
+    return Logger(label: "wolfscale")
+}
+
+/// Runs services until a signal or a failure. They stop in reverse order, so the listeners refuse new requests before a
+/// node hands leadership over.
+func serve(_ core: any Service, _ listeners: [any Service], stopsOnHangup: Bool = false, logger: Logger) async throws {
+    var group = ServiceGroupConfiguration(services: [core], logger: logger)
+    group.services += listeners.map { .init(service: $0, failureTerminationBehavior: .gracefullyShutdownGroup) }
+    group.gracefulShutdownSignals = [.sigterm, .sigint] + (stopsOnHangup ? [.sighup] : [])
+    try await ServiceGroup(configuration: group).run()
 }
 
 /// The node as a service: it runs until the shutdown, or until its log fails.
@@ -65,20 +67,8 @@ final class NodeService: Service {
 
     func run() async throws {
         readiness.reached(.node)
-        let failures = failures
         let failed = await withGracefulShutdownHandler {
-            await withTaskGroup(of: String?.self) { group in
-                group.addTask {
-                    for await error in failures { return error }
-                    return nil
-                }
-                group.addTask {
-                    try? await gracefulShutdown()
-                    return nil
-                }
-                defer { group.cancelAll() }
-                return await group.next() ?? nil
-            }
+            await cancelWhenGracefulShutdown { [failures] in await failures.first { _ in true } }
         } onGracefulShutdown: {
             SystemdNotifier.send("STOPPING=1\nSTATUS=handing over")
         }

@@ -22,7 +22,55 @@ struct NodeAdministration: ClusterAdministration {
     let node: Node
     let secret: String
 
-    func addMember(_ request: MemberAddition) async throws(AdministrationError) -> MembershipChange {
+    func perform(_ command: AdministrationCommand) async throws(AdministrationError) -> any Encodable & Sendable {
+        try await administer { try await run(command) }
+    }
+
+    private func run(_ command: AdministrationCommand) async throws -> any Encodable & Sendable {
+        switch command {
+        case .addMember(let request): return try await addMember(request)
+        case .removeMember(let id): return try await removeMember(id: id)
+        case .changeRole(let id, let request): return try await changeRole(id: id, to: request.role)
+        case .switchover(let request): return try await switchover(request)
+        case .rebuild(let id, let request):
+            return node.memberStatus(try requireLeader().permits.askForRebuild(id: id, request))
+        case .verify(let request): return try require(requireLeader().backend.comparison).begin(request)
+        case .stopVerification: return try require(requireLeader().backend.comparison).cancel()
+        case .importData(let request): return try await require(requireLeader().importer).answer(request)
+        case .makeRestoreAccount(let request):
+            let database = try require(requireLeader().backend.jobDatabase)
+            return try await database.makeRestoreAccount(request, at: node.clock.date)
+        case .pause(let request):
+            let result = node.peers.setPause(seconds: request.seconds)
+            await node.history.drain()
+            return result
+        case .restartDatabase:
+            try require(node.backend.serverRepair).restart()
+            return try ownStatus()
+        case .trustDatabase:
+            try require(node.backend.serverRepair).trust()
+            return try ownStatus()
+        case .renewCertificate(let request):
+            let renewed = try await node.credentials.renewCertificate(isStolen: request.stolen == true)
+            await node.history.drain()
+            return renewed
+        case .recover(let request): return try await MajorityRecovery(node.consensus).recover(request)
+        case .backUp: return try await node.backupCoordinator.ask()
+        case .retryBridge(let request):
+            return try await site().retryBridge(acceptingOrphans: request.acceptOrphans == true)
+        case .reloadSite(let request): return try await site().reloadSite(request)
+        case .showSiteReload: return try site().reloadStatus
+        case .showBridgeConflict: return try await bridgeConflict()
+        case .listOrphanExports: return try await node.orphanService.list()
+        case .showOrphans(let export, let first): return try await node.orphanService.show(export, from: first)
+        case .applyOrphans(let export, let request):
+            return try await node.orphanService.apply(export, isDryRun: request.dryRun == true)
+        case .discardOrphans(let export, let request):
+            return try await node.orphanService.discard(export, isDryRun: request.dryRun == true)
+        }
+    }
+
+    private func addMember(_ request: MemberAddition) async throws(AdministrationError) -> MembershipChange {
         try requireLeader()
         let applicant = PeerRequest.JoinRequest(
             id: request.id, role: request.role ?? .voter, site: request.site ?? "", address: request.address,
@@ -40,61 +88,41 @@ struct NodeAdministration: ClusterAdministration {
         }
     }
 
-    func removeMember(id: String) async throws(AdministrationError) -> MembershipChange {
+    private func removeMember(id: String) async throws(AdministrationError) -> MembershipChange {
         try requireLeader()
-        let membership = node.cluster.membership
-        guard let member = membership[id: id] else { throw .notFound(reason: "there is no member \(id)") }
-        if member.number == node.identity.number {
-            throw .refused(reason: "\(id) leads; hand leadership over first: wolfscale switchover")
-        }
-        if let reason = membership.obstacle(toRemoving: member, answering: node.cluster.answeringMembers) {
-            throw .refused(reason: reason)
-        }
+        let member = try member(named: id)
+        try checkRemovable(member)
         if let reason = node.backend.obstacle(toRemoving: id) { throw .refused(reason: reason) }
-        try await node.consensus.members.apply(membership.removing(member.number))
+        try await node.consensus.members.apply(node.cluster.membership.removing(member.number))
         return MembershipChange(member: member, lsn: node.cluster.membershipLSN)
     }
 
-    func changeRole(
-        id: String, _ request: RoleChangeRequest
-    ) async throws(AdministrationError) -> MembershipChange {
+    private func changeRole(id: String, to role: Role) async throws(AdministrationError) -> MembershipChange {
         try requireLeader()
         let membership = node.cluster.membership
-        guard let member = membership[id: id] else { throw .notFound(reason: "there is no member \(id)") }
+        let member = try member(named: id)
         if let reason = node.backend.roleChangeObstacle { throw .refused(reason: reason) }
-        if request.role == .voter, membership.isStandbySite(member.site) {
+        if role == .voter, membership.isStandbySite(member.site) {
             throw .refused(
                 reason:
                     "\(id) gets a vote when its site becomes the primary one. To make it so: wolfscale switchover --site \(member.site)"
             )
         }
         let changed: Member
-        do throws(RoleChangeRefusal) { changed = try member.changing(to: request.role) } catch {
+        do throws(RoleChangeRefusal) { changed = try member.changing(to: role) } catch {
             throw .refused(reason: error.reason)
         }
-        if !changed.role.votes {
-            if member.number == node.identity.number {
-                throw .refused(reason: "\(id) leads; hand leadership over first: wolfscale switchover")
-            }
-            if let reason = membership.obstacle(toRemoving: member, answering: node.cluster.answeringMembers) {
-                throw .refused(reason: reason)
-            }
-        }
+        if !changed.role.votes { try checkRemovable(member) }
         if changed != member { try await node.consensus.members.apply(membership.setting(changed)) }
         return MembershipChange(member: changed, lsn: node.cluster.membershipLSN)
     }
 
-    func switchover(_ request: SwitchoverRequest) async throws(AdministrationError) -> SwitchoverResult {
+    private func switchover(_ request: SwitchoverRequest) async throws(AdministrationError) -> SwitchoverResult {
         if let result = try await node.backend.switchover(request) { return result }
         try requireLeader()
         if let site = request.site { return try await node.primarySite.move(to: site, isTrial: request.dryRun == true) }
         var target: NodeNumber?
-        if let id = request.to {
-            guard let member = node.cluster.membership[id: id] else {
-                throw .notFound(reason: "there is no member \(id)")
-            }
-            target = member.number
-        }
+        if let id = request.to { target = try member(named: id).number }
         if let reason = await node.leadership.switchoverObstacle(to: target) { throw .refused(reason: reason) }
         if request.dryRun == true {
             return SwitchoverResult(leaderID: node.leadership.nextLeaderID(target), term: node.cluster.term)
@@ -102,25 +130,19 @@ struct NodeAdministration: ClusterAdministration {
         return try await node.leadership.move(to: target)
     }
 
-    func rebuild(id: String, _ request: RebuildRequest) async throws(AdministrationError) -> MemberStatus {
-        try requireLeader()
-        return node.memberStatus(try node.permits.askForRebuild(id: id, request))
+    private func member(named id: String) throws(AdministrationError) -> Member {
+        if let member = node.cluster.membership[id: id] { return member }
+        throw .notFound(reason: "there is no member \(id)")
     }
 
-    func pause(_ request: PauseRequest) async throws(AdministrationError) -> PauseResult {
-        let result = node.peers.setPause(seconds: request.seconds)
-        await node.history.drain()
-        return result
-    }
-
-    func restartDatabase() async throws(AdministrationError) -> MemberStatus {
-        try require(node.backend.serverRepair).restart()
-        return try ownStatus()
-    }
-
-    func trustDatabase() async throws(AdministrationError) -> MemberStatus {
-        try require(node.backend.serverRepair).trust()
-        return try ownStatus()
+    /// Refuses to remove or demote the leader, or a member that the cluster cannot do without.
+    private func checkRemovable(_ member: Member) throws(AdministrationError) {
+        if member.number == node.identity.number {
+            throw .refused(reason: "\(member.id) leads; hand leadership over first: wolfscale switchover")
+        }
+        if let reason = node.cluster.membership.obstacle(toRemoving: member, answering: node.cluster.answeringMembers) {
+            throw .refused(reason: reason)
+        }
     }
 
     private func ownStatus() throws(AdministrationError) -> MemberStatus {
@@ -130,73 +152,12 @@ struct NodeAdministration: ClusterAdministration {
         return node.memberStatus(member)
     }
 
-    func renewCertificate(
-        _ request: CertificateRenewalRequest
-    ) async throws(AdministrationError) -> RenewedCertificate {
-        let renewed = try await node.credentials.renewCertificate(isStolen: request.stolen == true)
-        await node.history.drain()
-        return renewed
-    }
-
-    func recover(_ request: RecoveryRequest) async throws(AdministrationError) -> RecoveryPlan {
-        try await MajorityRecovery(node.consensus).recover(request)
-    }
-
-    func verify(_ request: VerificationRequest) async throws(AdministrationError) -> VerificationStatus {
-        try requireLeader()
-        return try require(node.backend.comparison).begin(request)
-    }
-
-    func stopVerification() async throws(AdministrationError) -> VerificationStatus {
-        try requireLeader()
-        return try require(node.backend.comparison).cancel()
-    }
-
-    func importData(_ request: ImportRequest) async throws(AdministrationError) -> ImportStatus {
-        try requireLeader()
-        return try await require(node.importer).answer(request)
-    }
-
-    func makeRestoreAccount(
-        _ request: RestoreAccountRequest
-    ) async throws(AdministrationError) -> RestoreAccount {
-        try requireLeader()
-        return try await require(node.backend.jobDatabase).makeRestoreAccount(request, at: node.clock.date)
-    }
-
-    func backUp() async throws(AdministrationError) -> BackupStatus { try await node.backupCoordinator.ask() }
-
-    func retryBridge(_ request: BridgeRetryRequest) async throws(AdministrationError) -> BridgeRetry {
-        try await site().retryBridge(acceptingOrphans: request.acceptOrphans == true)
-    }
-
-    func reloadSite(_ request: SiteReloadRequest) async throws(AdministrationError) -> SiteReloadStatus {
-        try await site().reloadSite(request)
-    }
-
-    func siteReload() async throws(AdministrationError) -> SiteReloadStatus { try site().reloadStatus }
-
-    func bridgeConflict() async throws(AdministrationError) -> BridgeConflict {
-        guard let conflict = try await administer({ try await site().conflict() }) else {
-            throw .notFound(reason: "the applier of this site has not stopped at an error; see `wolfscale status`")
+    private func bridgeConflict() async throws -> BridgeConflict {
+        guard let conflict = try await site().conflict() else {
+            throw AdministrationError.notFound(
+                reason: "the applier of this site has not stopped at an error; see `wolfscale status`")
         }
         return conflict
-    }
-
-    func orphanExports() async throws(AdministrationError) -> [OrphanExportSummary] {
-        try await administer { try await node.orphanService.list() }
-    }
-
-    func orphans(in export: String, from first: Int) async throws(AdministrationError) -> OrphanPage {
-        try await administer { try await node.orphanService.show(export, from: first) }
-    }
-
-    func applyOrphans(in export: String, _ request: OrphanRequest) async throws(AdministrationError) -> OrphanReport {
-        try await administer { try await node.orphanService.apply(export, isDryRun: request.dryRun == true) }
-    }
-
-    func discardOrphans(in export: String, _ request: OrphanRequest) async throws(AdministrationError) -> OrphanReport {
-        try await administer { try await node.orphanService.discard(export, isDryRun: request.dryRun == true) }
     }
 
     /// Refuses a command for which the backend lacks the capability.
@@ -211,9 +172,11 @@ struct NodeAdministration: ClusterAdministration {
         try require(node.backend.siteRepair, or: "this node bridges no Galera cluster")
     }
 
-    private func requireLeader() throws(AdministrationError) {
+    /// Returns this node if it is the leader. Otherwise the error makes the API forward the request, if it can.
+    @discardableResult
+    private func requireLeader() throws(AdministrationError) -> Node {
         switch node.leaderAPI {
-        case .here: return
+        case .here: return node
         case .leader(let leader): throw .notLeader(ForwardTarget(leader, secret: secret))
         case .unavailable(let reason): throw .unavailable(reason: reason, retryAfterSeconds: 2)
         }

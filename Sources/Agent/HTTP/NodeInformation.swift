@@ -67,26 +67,17 @@ final class NodeInformation: ClusterInformation {
     }
 
     @NodeLoop func readTargets() async -> ReadTargets {
-        if let refusal = node.backend.traits.gatewayRefusal { return ReadTargets(here: nil, leads: false, reason: refusal.read) }
+        if let refusal = node.backend.traits.gatewayRefusal { return ReadTargets(reason: refusal.read) }
         let replica = !node.cluster.isLeader && node.isReadableReplica ? queries : nil
         switch node.writeTarget {
-        case .here: return ReadTargets(here: queries, leads: true, reason: "")
-        case .unavailable(let reason): return ReadTargets(here: replica, leads: false, reason: reason)
+        case .here: return ReadTargets(here: queries, leads: true)
+        case .unavailable(let reason): return ReadTargets(here: replica, reason: reason)
         case .leader(let leader):
-            var targets = ReadTargets(here: replica, leads: false, reason: "")
-            targets.leader = ForwardTarget(leader, secret: secret)
-            return targets
+            return ReadTargets(here: replica, leader: ForwardTarget(leader, secret: secret))
         }
     }
 
     func holdsLease() async -> Bool { await node.cluster.holdsLease }
-
-    func nextIDs(_ count: Int) async throws -> [UInt64] {
-        var ids: [UInt64] = []
-        ids.reserveCapacity(count)
-        while ids.count < count { ids.append(try await nextID()) }
-        return ids
-    }
 
     func waitForWrite(gtid: GTID?) async -> LSN? {
         guard let gtid else { return nil }

@@ -98,16 +98,18 @@ extension Node {
         let catchUps = flow.catchUps
         return cluster.membership.members.compactMap { member in
             guard let link = peers.linkState(of: member.number) else { return nil }
-            return ReplicationLinkStatus(
-                peer: member.id, state: state(of: link, to: member.number),
-                rttMS: link.roundTrip.map { ($0 / .microseconds(1)).rounded() / 1_000 },
-                compression: link.compressionLevel == nil ? "none" : "zstd", level: link.compressionLevel,
-                congestion: link.congestion?.name, congestionRefused: link.congestion?.refusal, streams: link.streams,
-                bytesRaw: link.bulk.rawBytes, bytesWire: link.bulk.wireBytes,
-                bytesResent: consensus.feeds[member.number]?.resentBytes ?? 0,
-                creditBytes: UInt64(link.bulkCreditBytes), queuedBytes: UInt64(link.bulkQueuedBytes),
-                obstacle: link.peerObstacle.isEmpty ? nil : link.peerObstacle, lastFailure: link.lastFailure,
-                catchUp: link.connectedSince == nil ? nil : catchUps[member.number])
+            var status = ReplicationLinkStatus(peer: member.id, state: state(of: link, to: member.number))
+            status.rttMS = link.roundTrip.map { ($0 / .microseconds(1)).rounded() / 1_000 }
+            if let level = link.compressionLevel { (status.compression, status.level) = ("zstd", level) }
+            (status.congestion, status.congestionRefused) = (link.congestion?.name, link.congestion?.refusal)
+            status.streams = link.streams
+            (status.bytesRaw, status.bytesWire) = (link.bulk.rawBytes, link.bulk.wireBytes)
+            status.bytesResent = consensus.feeds[member.number]?.resentBytes ?? 0
+            (status.creditBytes, status.queuedBytes) = (UInt64(link.bulkCreditBytes), UInt64(link.bulkQueuedBytes))
+            status.obstacle = link.peerObstacle.isEmpty ? nil : link.peerObstacle
+            status.lastFailure = link.lastFailure
+            status.catchUp = link.connectedSince == nil ? nil : catchUps[member.number]
+            return status
         }
     }
 

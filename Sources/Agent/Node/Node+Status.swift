@@ -151,39 +151,29 @@ extension Node {
     }
 
     func memberStatus(_ member: Member) -> MemberStatus {
-        var status = describe(member)
-        guard cluster.isInBridge else {
-            if status.state == .offline { status.condition = offlineCondition(of: member, status.lastContactMS) }
-            return status
-        }
-        if status.state == .offline { status.condition = offlineSiteCondition(of: member, status.lastContactMS) }
-        if status.condition != nil, status.state == .active || status.state == .lagging { status.state = .stalled }
-        return status
-    }
-
-    private func describe(_ member: Member) -> MemberStatus {
+        var status: MemberStatus
         if member.number == identity.number {
-            var status = MemberStatus(
-                member, state: ownState, matchLSN: cluster.durable, appliedLSN: backend.appliedLSN,
-                lastContactMS: 0)
-            let report = ownReport
-            (status.condition, status.rebuild) = (report.condition, report.rebuild)
-            (status.copiedAt, status.software) = (report.copiedAt, report.software)
-            status.lagSeconds = secondsBehind(report)
-            status.writable = report.site?.writable
+            status = MemberStatus(member, state: ownState, matchLSN: cluster.durable, lastContactMS: 0)
+        } else {
+            let progress = cluster.progress(of: member.number)
+            let contact = cluster.timeSinceContact(with: member.number)
+            status = MemberStatus(
+                member, state: state(of: member, progress, cluster.reports[member.number], contact),
+                matchLSN: progress?.match, lastContactMS: contact.map { UInt64($0 / .milliseconds(1)) })
+        }
+        let report = member.number == identity.number ? ownReport : cluster.reports[member.number]?.content
+        (status.appliedLSN, status.copiedAt, status.software) = (report?.applied, report?.copiedAt, report?.software)
+        guard status.state != .offline else {
+            let since = clock.date.addingTimeInterval(-Double(status.lastContactMS ?? 0) / 1_000).formatted(.iso8601)
+            status.condition =
+                cluster.isInBridge ? offlineSiteCondition(of: member, since) : offlineCondition(of: member, since)
             return status
         }
-        let progress = cluster.progress(of: member.number)
-        let report = cluster.reports[member.number]
-        let contact = cluster.timeSinceContact(with: member.number)
-        var status = MemberStatus(
-            member, state: state(of: member, progress, report, contact), matchLSN: progress?.match,
-            appliedLSN: report?.content.applied, lastContactMS: contact.map { UInt64($0 / .milliseconds(1)) })
-        (status.copiedAt, status.software) = (report?.content.copiedAt, report?.content.software)
-        if status.state != .offline {
-            (status.condition, status.rebuild) = (report?.content.condition, report?.content.rebuild)
-            status.lagSeconds = report.flatMap { secondsBehind($0.content) }
-            status.writable = report?.content.site?.writable
+        (status.condition, status.rebuild) = (report?.condition, report?.rebuild)
+        status.lagSeconds = report.flatMap(secondsBehind)
+        status.writable = report?.site?.writable
+        if cluster.isInBridge, status.condition != nil, status.state == .active || status.state == .lagging {
+            status.state = .stalled
         }
         return status
     }
@@ -227,12 +217,10 @@ extension Node {
     }
 
     /// The condition that is shown for an offline member of a cluster.
-    private func offlineCondition(of member: Member, _ contactMS: UInt64?) -> MemberCondition {
+    private func offlineCondition(of member: Member, _ since: String) -> MemberCondition {
         let reason = peers.linkState(of: member.number)?.lastFailure.map { " (\($0))" } ?? ""
         return MemberCondition(
-            since: clock.date.addingTimeInterval(-Double(contactMS ?? 0) / 1_000).formatted(.iso8601),
-            reason: "its agent does not answer\(reason)", action: nil,
-            advice: offlineAdvice(reason))
+            since: since, reason: "its agent does not answer\(reason)", action: nil, advice: offlineAdvice(reason))
     }
 
     private func offlineAdvice(_ reason: String) -> String {
@@ -249,9 +237,8 @@ extension Node {
     }
 
     /// The condition that is shown for an offline member of a bridge.
-    private func offlineSiteCondition(of member: Member, _ contactMS: UInt64?) -> MemberCondition {
+    private func offlineSiteCondition(of member: Member, _ since: String) -> MemberCondition {
         let leads = primaryMember.map { $0.number == member.number } ?? (member.role == .voter)
-        let since = clock.date.addingTimeInterval(-Double(contactMS ?? 0) / 1_000).formatted(.iso8601)
         var condition = MemberCondition(
             since: since, reason: "its agent does not answer", action: nil,
             advice: "run `systemctl start wolfscale` there if its host is up")

@@ -162,10 +162,7 @@ final class Node: NodeComponent {
 
     private func stopBackend() async throws {
         consensus.beginShutdown()
-        defer {
-            importer?.stop()
-            jobs.shutDown()
-        }
+        defer { jobs.shutDown() }
         try await backend.stop()
     }
 }

@@ -11,9 +11,7 @@ import WANLink
 enum ProxySettings {
     static func make(_ configuration: Configuration, tls: ServiceTLS, number: UInt16) throws -> ProxyConfiguration {
         let proxy = configuration.proxy
-        guard let bind = PeerAddress(proxy.bindAddress) else {
-            throw AgentError("proxy.bind_address = \(proxy.bindAddress) is not host:port")
-        }
+        let bind = try PeerAddress(proxy.bindAddress, setting: "proxy.bind_address")
         var settings = ProxyConfiguration(
             host: bind.host == "*" ? "0.0.0.0" : bind.host, port: bind.port, number: number)
         settings.readConsistency = proxy.readConsistency
@@ -38,5 +36,13 @@ enum ProxySettings {
     private static func resolvesLoopback(_ database: Configuration.Database) -> Bool {
         let skips = ServerOptions.value(of: "skip_name_resolve", in: database.serverOptions) ?? "ON"
         return !database.managed || ["OFF", "0", "FALSE"].contains(skips.uppercased())
+    }
+}
+
+extension PeerAddress {
+    /// Parses a listen address. The error names the `setting` that holds it.
+    init(_ text: String, setting: String) throws(AgentError) {
+        guard let address = PeerAddress(text) else { throw AgentError("\(setting) = \(text) is not host:port") }
+        self = address
     }
 }

@@ -116,13 +116,7 @@ extension NodeEnvironment {
         return sql.isLoopback && isElsewhere
             ? .member(member.number.rawValue) : .tcp(host: sql.host, port: sql.port)
     }
-
-    func databaseAddress(of number: NodeNumber) -> BackendAddress? {
-        guard let member = cluster.membership[number], let report = cluster.reports[number]?.content else { return nil }
-        return address(of: member, report)
-    }
 }
-
 
 /// Finds the session that a KILL is for at the proxies of the other members.
 struct MemberSessions: SessionFinder {
@@ -133,7 +127,7 @@ struct MemberSessions: SessionFinder {
             $0 != environment.identity.number && (proxy == nil || $0.rawValue == proxy)
         }
         return await withTaskGroup(of: (SessionLocation, BackendAddress?)?.self) { group in
-            for member in members { group.addTask { await environment.find(question, at: member) } }
+            for member in members { group.addTask { await ask(member, question) } }
             for await case let found? in group {
                 group.cancelAll()
                 return found
@@ -141,28 +135,23 @@ struct MemberSessions: SessionFinder {
             return nil
         }
     }
-}
 
-extension NodeEnvironment {
-    fileprivate func find(_ question: KillTargetQuery, at member: NodeNumber) async -> (
-        SessionLocation, BackendAddress?
-    )? {
-        guard let address = cluster.membership[member]?.address else { return nil }
-        guard
-            case .success(.session(let location?)) = await peers.client.ask(
-                .session(id: identity.nodeID, question), address, within: .seconds(2))
+    @NodeLoop
+    private func ask(_ number: NodeNumber, _ question: KillTargetQuery) async -> (SessionLocation, BackendAddress?)? {
+        let cluster = environment.cluster
+        guard let address = cluster.membership[number]?.address,
+            case .success(.session(let location?)) = await environment.peers.client.ask(
+                .session(id: environment.identity.nodeID, question), address, within: .seconds(2))
         else { return nil }
-        return (location, databaseAddress(of: member))
+        guard let member = cluster.membership[number] else { return (location, nil) }
+        return (location, cluster.reports[number].map { environment.address(of: member, $0.content) })
     }
 }
-
 
 /// Reaches other members' databases through their agents, and all others directly.
 struct TunnelDialler: BackendDialler {
     let network: PeerNetwork
-    private let direct = DirectDialler()
-
-    init(network: PeerNetwork) { self.network = network }
+    let direct = DirectDialler()
 
     func connect(
         to address: BackendAddress, on eventLoop: any EventLoop,

@@ -39,11 +39,7 @@ struct StatusCommand: AsyncParsableCommand {
         let cluster = try await api.cluster()
         var parts = [StatusReport.render(status)]
         if let bridge = status.bridge {
-            parts.append(
-                BridgeReport.render(
-                    bridge,
-                    unapplied: status.log.committed.rawValue
-                        - min(status.log.applied.rawValue, status.log.committed.rawValue)))
+            parts.append(BridgeReport.render(bridge, unapplied: status.log.committed - status.log.applied))
         }
         return ([MembersReport.render(cluster)] + parts).joined(separator: "\n\n")
     }

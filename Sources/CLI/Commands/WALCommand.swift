@@ -103,57 +103,37 @@ struct StatementSearch {
         if words.isEmpty { throw CommandFailure("--find takes words of a statement, as 'DROP TABLE orders'") }
     }
 
-    private struct Match {
-        var time: String
-        var lsn: LSN
-        var gtid: GTID
-        /// The GTID of the transaction before the match.
-        var previous: GTID?
-        var line: String
-    }
-
     func run(_ inspector: LogInspector, json: Bool) throws {
-        var last: GTID?
+        var previous: GTID?
         var count = 0
         _ = try inspector.inspect { _, batch in
-            for match in matches(in: batch, after: &last) {
-                count += 1
-                show(match, json)
+            // Damaged batches are skipped here; `wal inspect` without `--find` reports them.
+            guard let entries = try? batch.entries() else { return }
+            for (index, entry) in entries.enumerated() {
+                guard let gtid = entry.gtid else { continue }
+                for line in TransactionSummary.lines(of: entry.body) where isMatch(line) {
+                    count += 1
+                    show(line, gtid, at: batch.first + index, in: batch, after: previous, json: json)
+                }
+                previous = gtid
             }
         }
         if count == 0, !json { print("nothing in this node's log has these words") }
     }
 
-    private func matches(in batch: Batch, after last: inout GTID?) -> [Match] {
-        // Damaged batches are skipped here; `wal inspect` without `--find` reports them.
-        guard let entries = try? batch.entries() else { return [] }
-        var matches: [Match] = []
-        for (index, entry) in entries.enumerated() {
-            guard let gtid = entry.gtid else { continue }
-            for line in TransactionSummary.lines(of: entry.body) where isMatch(line) {
-                let time = batch.header.appendedMs.map {
-                    Date(timeIntervalSince1970: Double($0) / 1_000).formatted(.iso8601)
-                }
-                matches.append(
-                    Match(time: time ?? "?", lsn: batch.first + index, gtid: gtid, previous: last, line: line))
-            }
-            last = gtid
-        }
-        return matches
-    }
-
-    private func show(_ match: Match, _ json: Bool) {
+    private func show(_ line: String, _ gtid: GTID, at lsn: LSN, in batch: Batch, after previous: GTID?, json: Bool) {
+        let date = batch.header.appendedMs.map { Date(timeIntervalSince1970: Double($0) / 1_000) }
+        let time = date?.formatted(.iso8601) ?? "?"
         if json {
             let fields = [
-                "time": match.time, "gtid": "\(match.gtid)", "lsn": "\(match.lsn)",
-                "previous_gtid": match.previous?.description,
-                "statement": match.line,
+                "time": time, "gtid": "\(gtid)", "lsn": "\(lsn)", "previous_gtid": previous?.description,
+                "statement": line,
             ]
             try? fields.printAsJSON()
             return
         }
-        print("\(match.time)  \(match.gtid)  \(match.line.prefix(200))")
-        if let previous = match.previous { print("  the moment before it: wolfscale restore --to-gtid \(previous)") }
+        print("\(time)  \(gtid)  \(line.prefix(200))")
+        if let previous { print("  the moment before it: wolfscale restore --to-gtid \(previous)") }
     }
 
     /// Whether the search words occur in `line` in order. A table also matches without its schema.

@@ -18,7 +18,7 @@ struct UpgradeCommand: AsyncParsableCommand {
 
         func run() async throws {
             let plan = try await HostUpgrade(api: LocalAPI(options.load())).plan()
-            if json { return try plan.record.printAsJSON() }
+            if json { return try plan.printAsJSON() }
             print(UpgradeReport.render(plan))
         }
     }
@@ -38,7 +38,7 @@ struct UpgradeCommand: AsyncParsableCommand {
         func run() async throws {
             let step = HostUpgrade(api: try LocalAPI(options.load()), needsConfirmation: !yes, isQuiet: json)
             let plan = try await step.run()
-            if json { try plan.record.printAsJSON() }
+            if json { try plan.printAsJSON() }
         }
     }
 }

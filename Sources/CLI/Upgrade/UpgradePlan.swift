@@ -12,14 +12,18 @@ struct UpgradePlan: Equatable, Sendable {
         case restart
     }
 
-    struct Host: Equatable, Sendable {
+    struct Host: Equatable, Sendable, Encodable {
+        enum CodingKeys: CodingKey { case id, leads, state, software, steps, commands, problem }
+
         var id: String
         var role: Role
         var leads: Bool
         var state: MemberState
         /// The member's software versions; nil if it does not report them.
         var software: MemberSoftware?
-        var steps: [Step] = []
+        var steps: [Step]
+        /// The shell commands that upgrade this host.
+        var commands: [String]
         /// Why the MariaDB release that is installed on the host must not be started.
         var problem: String?
     }
@@ -57,9 +61,11 @@ struct UpgradePlan: Equatable, Sendable {
         hosts = cluster.members
             .map { member in
                 let problem = Self.problem(member.software)
+                let steps = Self.steps(member, goal, hasProblem: problem != nil)
                 return Host(
                     id: member.id, role: member.role, leads: member.id == cluster.leaderID, state: member.state,
-                    software: member.software, steps: Self.steps(member, goal, hasProblem: problem != nil),
+                    software: member.software, steps: steps,
+                    commands: Host.commands(for: steps, isManaged: member.software?.mode != "attached"),
                     problem: problem)
             }
             .sorted { Self.rank($0) < Self.rank($1) }

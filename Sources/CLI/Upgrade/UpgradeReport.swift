@@ -3,10 +3,8 @@ import ClusterCore
 import Foundation
 
 extension UpgradePlan.Host {
-    /// The shell commands that upgrade this host.
-    var commands: [String] {
-        let isManaged = software?.mode != "attached"
-        return steps.flatMap { step -> [String] in
+    static func commands(for steps: [UpgradePlan.Step], isManaged: Bool) -> [String] {
+        steps.flatMap { step -> [String] in
             switch step {
             case .installAgent: ["sudo apt-get install ./wolfscale.deb"]
             case .installMariaDB: isManaged ? Self.managed : Self.attached
@@ -73,39 +71,19 @@ enum UpgradeReport {
     }
 }
 
-extension UpgradePlan {
-    /// The upgrade plan as `--json` prints it.
-    struct JSONOutput: Encodable {
-        struct Host: Encodable {
-            var id: String
-            var leads: Bool
-            var state: MemberState
-            var software: MemberSoftware?
-            var steps: [Step]
-            var commands: [String]
-            var problem: String?
-        }
-
-        var next: String?
-        var hosts: [Host]
-        var obstacles: [BlockingMember]
-        var warnings: [String]
-        var rollbackAdvice: String
-
-        enum CodingKeys: String, CodingKey {
-            case next, hosts, obstacles, warnings
-            case rollbackAdvice = "way_back"
-        }
+/// The upgrade plan as `--json` prints it.
+extension UpgradePlan: Encodable {
+    private enum CodingKeys: String, CodingKey {
+        case next, hosts, obstacles, warnings
+        case rollbackAdvice = "way_back"
     }
 
-    var record: JSONOutput {
-        JSONOutput(
-            next: next?.id,
-            hosts: hosts.map {
-                JSONOutput.Host(
-                    id: $0.id, leads: $0.leads, state: $0.state, software: $0.software, steps: $0.steps,
-                    commands: $0.commands, problem: $0.problem)
-            }, obstacles: obstacles, warnings: warnings,
-            rollbackAdvice: rollbackAdvice)
+    func encode(to encoder: any Encoder) throws {
+        var fields = encoder.container(keyedBy: CodingKeys.self)
+        try fields.encodeIfPresent(next?.id, forKey: .next)
+        try fields.encode(hosts, forKey: .hosts)
+        try fields.encode(obstacles, forKey: .obstacles)
+        try fields.encode(warnings, forKey: .warnings)
+        try fields.encode(rollbackAdvice, forKey: .rollbackAdvice)
     }
 }

@@ -18,7 +18,7 @@ struct CredentialChecks {
         checks += Check.failure("api.tokens") {
             _ = try APITokenFile(dataDirectory: configuration.node.dataDirectory).read()
         }
-        return checks + TLSChecks(configuration).run() + keys()
+        return checks + TLSChecks(configuration: configuration).run() + keys()
     }
 
     private func listeners() -> [Check] {
@@ -109,11 +109,6 @@ extension Check {
 struct TLSChecks {
     let configuration: Configuration
     var now = Date()
-
-    init(_ configuration: Configuration, now: Date = Date()) {
-        self.configuration = configuration
-        self.now = now
-    }
 
     func run() -> [Check] {
         if let problem = configuration.bindingProblem {

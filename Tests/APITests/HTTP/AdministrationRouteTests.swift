@@ -57,6 +57,17 @@ import Testing
         }
     }
 
+    @Test(arguments: [
+        ("/cluster/pause", #"{"seconds": -1}"#, 400), ("/cluster/pause", #"{"seconds": 0}"#, 409),
+        ("/cluster/members/a/rebuild", #"{"rate_mb": 0}"#, 400), ("/cluster/members/a/rebuild", "{}", 409),
+    ])
+    func onlyValidCommandsReachTheNode(_ path: String, _ body: String, _ status: Int) async throws {
+        try await withAPI(administration: FakeAdministration(failure: .refused(reason: "r"))) { client in
+            let answer = try await client.post(path, body)
+            #expect(answer.status.code == status)
+        }
+    }
+
     @Test(
         "Refusals keep their kind",
         arguments: [

@@ -75,11 +75,6 @@ final class FakeCluster: ClusterInformation {
             return state.nextID
         }
     }
-    func nextIDs(_ count: Int) async throws -> [UInt64] {
-        var ids: [UInt64] = []
-        for _ in 0..<count { ids.append(try await nextID()) }
-        return ids
-    }
     func readTargets() async -> ReadTargets { state.withLock { $0.places } }
     func holdsLease() async -> Bool { state.withLock { $0.holdsLease } }
     func prepareIdempotency(account: String) async throws {
@@ -105,35 +100,33 @@ final class FakeAdministration: ClusterAdministration {
 
     init(failure: AdministrationError? = nil) { state.withLock { $0.failure = failure } }
 
-    func addMember(_ request: MemberAddition) async throws(AdministrationError) -> MembershipChange {
+    func perform(_ command: AdministrationCommand) async throws(AdministrationError) -> any Encodable & Sendable {
         if let failure = state.withLock({ $0.failure }) { throw failure }
-        state.withLock { $0.additions.append(request) }
-        return MembershipChange(
-            member: Member(id: request.id, number: NodeNumber(2), role: .learner, address: request.address),
-            lsn: LSN(77))
-    }
-    func removeMember(id: String) async throws(AdministrationError) -> MembershipChange {
-        if let failure = state.withLock({ $0.failure }) { throw failure }
-        state.withLock { $0.removals.append(id) }
-        return MembershipChange(
-            member: Member(id: id, number: NodeNumber(2), role: .voter, address: "a:1"), lsn: LSN(78))
-    }
-    func trustDatabase() async throws(AdministrationError) -> MemberStatus {
-        throw .refused(reason: "the database of node-1 is not in doubt")
-    }
-
-    func restartDatabase() async throws(AdministrationError) -> MemberStatus {
-        if let failure = state.withLock({ $0.failure }) { throw failure }
-        state.withLock { $0.restarts += 1 }
-        var status = MemberStatus(
-            Member(id: "node-1", number: NodeNumber(1), role: .voter, address: "a:1"), state: .syncing)
-        status.software = MemberSoftware(agent: "1.0.0", mariadb: "10.11.19", installed: "11.8.2")
-        return status
-    }
-    func switchover(_ request: SwitchoverRequest) async throws(AdministrationError) -> SwitchoverResult {
-        if let failure = state.withLock({ $0.failure }) { throw failure }
-        state.withLock { $0.switchovers.append(request) }
-        return SwitchoverResult(leaderID: request.to ?? "node-2", term: Term(4), pauseMS: 120)
+        switch command {
+        case .addMember(let request):
+            state.withLock { $0.additions.append(request) }
+            return MembershipChange(
+                member: Member(id: request.id, number: NodeNumber(2), role: .learner, address: request.address),
+                lsn: LSN(77))
+        case .removeMember(let id):
+            state.withLock { $0.removals.append(id) }
+            return MembershipChange(
+                member: Member(id: id, number: NodeNumber(2), role: .voter, address: "a:1"), lsn: LSN(78))
+        case .restartDatabase:
+            state.withLock { $0.restarts += 1 }
+            var status = MemberStatus(
+                Member(id: "node-1", number: NodeNumber(1), role: .voter, address: "a:1"), state: .syncing)
+            status.software = MemberSoftware(agent: "1.0.0", mariadb: "10.11.19", installed: "11.8.2")
+            return status
+        case .switchover(let request):
+            state.withLock { $0.switchovers.append(request) }
+            return SwitchoverResult(leaderID: request.to ?? "node-2", term: Term(4), pauseMS: 120)
+        case .listOrphanExports: return [OrphanExportSummary]()
+        case .showOrphans: throw .notFound(reason: "this member has no such export")
+        case .applyOrphans(let export, let request), .discardOrphans(let export, let request):
+            return OrphanReport(name: export, dryRun: request.dryRun == true)
+        default: throw .refused(reason: "this node has no database")
+        }
     }
 }
 
@@ -182,79 +175,4 @@ extension APIAnswer {
         try JSONDecoder().decode(type, from: Data(body.readableBytesView))
     }
     var problem: Problem { get throws { try decoded(Problem.self) } }
-}
-
-/// What no test of the API asks for.
-extension FakeAdministration {
-    func rebuild(id: String, _ request: RebuildRequest) async throws(AdministrationError) -> MemberStatus {
-        throw .refused(reason: "this node has no database")
-    }
-
-    func changeRole(
-        id: String, _ request: RoleChangeRequest
-    ) async throws(AdministrationError) -> MembershipChange { throw .refused(reason: "this node has no members") }
-
-    func renewCertificate(
-        _ request: CertificateRenewalRequest
-    ) async throws(AdministrationError) -> RenewedCertificate { throw .refused(reason: "this node has no certificate") }
-
-    func pause(_ request: PauseRequest) async throws(AdministrationError) -> PauseResult {
-        throw .refused(reason: "this node has no database")
-    }
-
-    func recover(_ request: RecoveryRequest) async throws(AdministrationError) -> RecoveryPlan {
-        throw .refused(reason: "this node has no database")
-    }
-
-    func verify(_ request: VerificationRequest) async throws(AdministrationError) -> VerificationStatus {
-        throw .refused(reason: "this node has no database")
-    }
-
-    func stopVerification() async throws(AdministrationError) -> VerificationStatus {
-        throw .refused(reason: "this node has no database")
-    }
-
-    func importData(_ request: ImportRequest) async throws(AdministrationError) -> ImportStatus {
-        throw .refused(reason: "this node has no database")
-    }
-
-    func makeRestoreAccount(
-        _ request: RestoreAccountRequest
-    ) async throws(AdministrationError) -> RestoreAccount {
-        throw .refused(reason: "this node has no database")
-    }
-
-    func backUp() async throws(AdministrationError) -> BackupStatus {
-        throw .refused(reason: "this node has no database")
-    }
-
-    func retryBridge(_ request: BridgeRetryRequest) async throws(AdministrationError) -> BridgeRetry {
-        throw .refused(reason: "this node bridges no Galera cluster")
-    }
-
-    func reloadSite(_ request: SiteReloadRequest) async throws(AdministrationError) -> SiteReloadStatus {
-        throw .refused(reason: "this node bridges no Galera cluster")
-    }
-
-    func bridgeConflict() async throws(AdministrationError) -> BridgeConflict {
-        throw .refused(reason: "this node bridges no Galera cluster")
-    }
-
-    func orphanExports() async throws(AdministrationError) -> [OrphanExportSummary] { [] }
-
-    func orphans(in export: String, from first: Int) async throws(AdministrationError) -> OrphanPage {
-        throw .notFound(reason: "this member has no such export")
-    }
-
-    func applyOrphans(in export: String, _ request: OrphanRequest) async throws(AdministrationError) -> OrphanReport {
-        OrphanReport(name: export, dryRun: request.dryRun == true)
-    }
-
-    func discardOrphans(in export: String, _ request: OrphanRequest) async throws(AdministrationError) -> OrphanReport {
-        OrphanReport(name: export, dryRun: request.dryRun == true)
-    }
-
-    func siteReload() async throws(AdministrationError) -> SiteReloadStatus {
-        throw .refused(reason: "this node bridges no Galera cluster")
-    }
 }

@@ -15,7 +15,7 @@ import Testing
     @Test func backups() throws {
         let schedule = try #require(BackupSchedule("12h"))
         let now = try Date("2026-12-17T15:00:00Z", strategy: .iso8601)
-        var status = BackupStatus(member: "db2", lastCopy: "20261217-140500", loggedAt: "2026-12-17T14:59:30Z")
+        var status = backupStatus(lastCopy: "20261217-140500", loggedAt: "2026-12-17T14:59:30Z")
         var found = values(DataProtectionMetrics.backup(status, schedule, trialDays: 7, failures: 3, now: now))
         #expect(found["wolfscale_backup_interval_seconds"] == 43_200)
         #expect(found["wolfscale_backup_last_copy_seconds"] == now.timeIntervalSince1970 - 55 * 60)
@@ -37,7 +37,7 @@ import Testing
 
     /// The log is stored already while the first copy is made.
     @Test func nothingCanBeRestoredWithoutACopy() throws {
-        let status = BackupStatus(member: "db2", loggedAt: "2026-12-17T14:59:30Z", copyingMB: 5)
+        let status = backupStatus(loggedAt: "2026-12-17T14:59:30Z", copyingMB: 5)
         let found = values(
             DataProtectionMetrics.backup(status, .daily(hour: 2, minute: 30), trialDays: 7, failures: 0, now: Date()))
         #expect(found["wolfscale_backup_age_seconds"] == nil && found["wolfscale_backup_last_copy_seconds"] == nil)
@@ -62,4 +62,10 @@ import Testing
         status.finish(at: noon + 1, isComplete: true)
         #expect(differed(status) == nil)
     }
+}
+
+private func backupStatus(lastCopy: String? = nil, loggedAt: String, copyingMB: UInt64? = nil) -> BackupStatus {
+    var status = BackupStatus()
+    (status.lastCopy, status.loggedAt, status.copyingMB) = (lastCopy, loggedAt, copyingMB)
+    return status
 }

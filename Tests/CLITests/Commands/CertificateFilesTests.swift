@@ -42,7 +42,7 @@ import WANLink
             let files = configuration.tlsFiles
             for path in [files.caKey, files.privateKey] { #expect(try mode(path) == 0o600) }
             #expect(try TLSLoader.load(files, node: "a").certificate.name == "a")
-            #expect(TLSChecks(configuration).run().allSatisfy { $0.result == .ok })
+            #expect(TLSChecks(configuration: configuration).run().allSatisfy { $0.result == .ok })
             let report = CertificateReport(configuration)
             #expect(report.problem == nil && report.hasCAKey && report.certificates.count == 2)
             // Nothing is replaced unless that is said.
@@ -53,9 +53,11 @@ import WANLink
             try run(CertIssueCommand.self, ["a", "--days", "3", "--force", "--config", file])
             let soon = Date(timeIntervalSinceNow: 60)
             #expect(try TLSLoader.load(files, node: "a").certificate.daysLeft(at: soon) == 2)
-            #expect(TLSChecks(configuration, now: soon).run().allSatisfy { $0.result == .ok }, "the agent renews it")
             #expect(
-                TLSChecks(configuration, now: soon + 2.5 * 86_400).run().contains {
+                TLSChecks(configuration: configuration, now: soon).run().allSatisfy { $0.result == .ok },
+                "the agent renews it")
+            #expect(
+                TLSChecks(configuration: configuration, now: soon + 2.5 * 86_400).run().contains {
                     $0.result == .warning && $0.message.contains("within a day")
                 })
         }
@@ -91,7 +93,8 @@ import WANLink
             try run(CertInitCommand.self, ["--config", file])
             let files = configuration.tlsFiles
             func failure(_ now: Date = Date()) -> String {
-                TLSChecks(configuration, now: now).run().first { $0.result == .failed }?.message ?? "none"
+                TLSChecks(configuration: configuration, now: now).run().first { $0.result == .failed }?.message
+                    ?? "none"
             }
             #expect(failure(Date(timeIntervalSinceNow: 366 * 86_400)).contains("expired on"))
             #expect(failure(Date(timeIntervalSinceNow: -86_400)).contains("clock"))

@@ -34,7 +34,7 @@ import Testing
 
     @Test func twoVotersAndLostHostsAreNamed() throws {
         func member(_ id: String, _ role: Role = .voter, _ state: MemberState = .active) -> MemberStatus {
-            MemberStatus(id: id, number: NodeNumber(1), role: role, site: "", address: "", api: "", state: state)
+            MemberStatus(Member(id: id, number: NodeNumber(1), role: role, address: ""), state: state)
         }
         let checks = try checks()
         #expect(checks.hosts([member("a"), member("b"), member("c", .witness)]).result == .ok)

@@ -18,9 +18,9 @@ import Testing
         #expect(
             LinksReport.progress(catchUp)
                 == "[##########          ] 50 %, 12345 entries (512 MB) to go at 11 MB/s, about 47 s")
-        let link = ReplicationLinkStatus(
-            peer: "far", state: .up, rttMS: 80.5, compression: "zstd", level: 7, congestion: "bbr", streams: 4,
-            bytesRaw: 100 << 20, bytesWire: 25 << 20)
+        var link = ReplicationLinkStatus(peer: "far", state: .up)
+        (link.rttMS, link.compression, link.level, link.congestion, link.streams) = (80.5, "zstd", 7, "bbr", 4)
+        (link.bytesRaw, link.bytesWire) = (100 << 20, 25 << 20)
         #expect(LinksReport.line(link) == "far: up, 80.5 ms, 4 streams, bbr, zstd level 7, sent 100 MB as 25 MB")
     }
 

@@ -3,7 +3,7 @@ import MariaDBClient
 import Proxy
 import Testing
 
-@testable import Agent
+@testable import AccessControl
 
 @Suite struct ProxyAccountsTests {
     /// The server's table of accounts is in utf8mb3.

@@ -1,3 +1,4 @@
+import API
 import Cryptography
 import Foundation
 import MariaDBClient
@@ -7,7 +8,7 @@ import Replication
 import Synchronization
 
 /// Reads accounts from the local database for the proxy's logins.
-final class ProxyAccounts: ProxyAccountSource {
+package final class ProxyAccounts: ProxyAccountSource {
     /// The database to ask now: the local one, or the best node of a Galera cluster. Nil if there is none.
     private let database: @Sendable () async -> SQLConfiguration?
     private let lastRunner = Mutex<(database: SQLConfiguration, runner: SQLRunner)?>(nil)
@@ -17,7 +18,7 @@ final class ProxyAccounts: ProxyAccountSource {
     /// - Parameter database: Returns a login that may read `mysql.global_priv`.
     /// - Parameter waitUntilApplied: Waits for a replica to apply new accounts.
     /// - Parameter elsewhere: Reads the accounts from another member.
-    init(
+    package init(
         database: @escaping @Sendable () async -> SQLConfiguration?,
         waitUntilApplied: @escaping @Sendable () async -> Void = {},
         elsewhere: (@Sendable (_ user: String) async throws -> [AccountRow])? = nil
@@ -27,7 +28,7 @@ final class ProxyAccounts: ProxyAccountSource {
         self.waitUntilApplied = waitUntilApplied
     }
 
-    convenience init(_ database: SQLConfiguration) { self.init(database: { database }) }
+    package convenience init(_ database: SQLConfiguration) { self.init(database: { database }) }
 
     private var runner: SQLRunner? {
         get async {
@@ -41,7 +42,7 @@ final class ProxyAccounts: ProxyAccountSource {
         }
     }
 
-    func accounts(named user: String) async throws -> [ProxyAccount] {
+    package func accounts(named user: String) async throws -> [ProxyAccount] {
         let rows: [AccountRow]
         do {
             guard let runner = await runner else { throw AgentError("this node has no database at the moment") }
@@ -55,7 +56,7 @@ final class ProxyAccounts: ProxyAccountSource {
     }
 
     /// The account with which this type logs in, for a caller that cannot read `mysql.global_priv`.
-    func ownAccount(password: String?) async throws -> [ProxyAccount] {
+    package func ownAccount(password: String?) async throws -> [ProxyAccount] {
         guard let runner = await runner, let name = try await runner.query("SELECT CURRENT_USER()").scalar,
             let separator = name.lastIndex(of: "@")
         else { return [] }
@@ -69,11 +70,9 @@ final class ProxyAccounts: ProxyAccountSource {
         ]
     }
 
-    func catchUp() async { await waitUntilApplied() }
+    package func catchUp() async { await waitUntilApplied() }
 
-    func serverVersion() async -> String? {
-        do { return try await runner?.query("SELECT VERSION()").scalar } catch { return nil }
-    }
+    package func serverVersion() async -> String? { try? await runner?.query("SELECT VERSION()").scalar }
 }
 
 extension ProxyAccount {
@@ -87,8 +86,6 @@ extension ProxyAccount {
                 case authentication = "authentication_string"
             }
         }
-        var plugin: String?
-        var authentication: String?
         var alternatives: [Method]?
         var isLocked: Bool?
         var isRole: Bool?
@@ -96,8 +93,6 @@ extension ProxyAccount {
         var transport: Int?
 
         enum CodingKeys: String, CodingKey {
-            case plugin
-            case authentication = "authentication_string"
             case alternatives = "auth_or"
             case isLocked = "account_locked"
             case isRole = "is_role"
@@ -105,13 +100,12 @@ extension ProxyAccount {
         }
     }
 
-    /// - Parameter privileges: the JSON of `mysql.global_priv`. Nil for a role and for what can't be read.
+    /// - Parameter privileges: The `Priv` column of `mysql.global_priv`. A role or invalid JSON gives no account.
     init?(host: String, user: String, privileges text: String) {
-        let privileges: Privileges
-        do { privileges = try JSONDecoder().decode(Privileges.self, from: Data(text.utf8)) } catch { return nil }
-        guard privileges.isRole != true else { return nil }
-        let own = Privileges.Method(
-            plugin: privileges.plugin, authentication: privileges.authentication)
+        let (decoder, json) = (JSONDecoder(), Data(text.utf8))
+        guard let privileges = try? decoder.decode(Privileges.self, from: json), privileges.isRole != true,
+            let own = try? decoder.decode(Privileges.Method.self, from: json)
+        else { return nil }
         // An `auth_or` entry without a plugin refers to the account's top-level plugin and password.
         let methods = (privileges.alternatives ?? [own]).map { $0.plugin == nil ? own : $0 }
         self.init(
@@ -147,22 +141,10 @@ extension ProxyAccount {
         guard plugin.isEmpty || plugin == "mysql_native_password" else { return .other(plugin: plugin) }
         let text = method.authentication ?? ""
         if text.isEmpty { return .empty }
-        guard text.hasPrefix("*"), let digest = bytes(hex: text.dropFirst()), digest.count == 20 else {
+        guard text.hasPrefix("*"), let digest = Hexadecimal.bytes(text.dropFirst()), digest.count == 20 else {
             // The hash is the placeholder "invalid", or in the format from before MySQL 4.1.
             return .other(plugin: "an unusable password")
         }
         return .native(digest)
-    }
-
-    private static func bytes(hex text: Substring) -> [UInt8]? {
-        guard text.utf8.count % 2 == 0 else { return nil }
-        var bytes: [UInt8] = []
-        var rest = text
-        while !rest.isEmpty {
-            guard let byte = UInt8(rest.prefix(2), radix: 16) else { return nil }
-            bytes.append(byte)
-            rest = rest.dropFirst(2)
-        }
-        return bytes
     }
 }
