@@ -49,7 +49,7 @@ public struct PauseRequest: Sendable, Hashable, Codable {
 
 public struct PauseResult: Sendable, Hashable, Codable {
     /// When automatic repairs resume (RFC 3339, UTC); nil if they are not paused.
-    @OrNull public var pausedUntil: String?
+    @ExplicitJSONNull public var pausedUntil: String?
 
     enum CodingKeys: String, CodingKey { case pausedUntil = "paused_until" }
 
@@ -70,7 +70,7 @@ public struct BridgeRetryRequest: Sendable, Hashable, Codable {
 }
 
 /// The response of `POST /bridge/retry`.
-public struct BridgeRetry: Sendable, Hashable, Codable {
+public struct BridgeRetryResult: Sendable, Hashable, Codable {
     /// The bridge site's state before the retry.
     public var before: String
 
@@ -131,7 +131,7 @@ public struct SwitchoverResult: Sendable, Hashable, Codable {
     public var leaderID: String
     public var term: Term
     /// How long writes were unavailable during the switchover.
-    @OrNull public var pauseMS: UInt64?
+    @ExplicitJSONNull public var pauseMS: UInt64?
     /// In a dry run, describes the writes that would be lost; omitted if there are none.
     public var risk: String?
 
@@ -222,8 +222,8 @@ public struct RecoveryPlan: Sendable, Hashable, Codable {
         public var id: String
         public var role: Role
         /// The last LSN that the member reported; nil if this agent never had contact with it.
-        @OrNull public var lastLSN: LSN?
-        @OrNull public var silentForSeconds: Double?
+        @ExplicitJSONNull public var lastLSN: LSN?
+        @ExplicitJSONNull public var silentForSeconds: Double?
 
         enum CodingKeys: String, CodingKey {
             case id, role
@@ -245,7 +245,7 @@ public struct RecoveryPlan: Sendable, Hashable, Codable {
     /// The GTID of the last transaction on the recovering node.
     public var gtid: String
     /// When the leader wrote the last entry; RFC 3339, UTC.
-    @OrNull public var lastWrittenAt: String?
+    @ExplicitJSONNull public var lastWrittenAt: String?
     public var absent: [AbsentMember]
     /// The reachable members, which stay in the cluster.
     public var present: [String]

@@ -5,29 +5,29 @@ public struct BackupStatus: Sendable, Hashable, Codable {
     /// The member that is currently responsible for backups.
     public var member = ""
     /// The name of the newest full backup: its UTC time, such as `20261217-140500`.
-    @OrNull public var lastCopy: String?
+    @ExplicitJSONNull public var lastCopy: String?
     /// The last LSN of the replicated log that has been archived.
-    @OrNull public var loggedThrough: LSN?
+    @ExplicitJSONNull public var loggedThrough: LSN?
     /// The time up to which all commits have been archived (RFC 3339, UTC).
-    @OrNull public var loggedAt: String?
+    @ExplicitJSONNull public var loggedAt: String?
     /// The start of the point-in-time recovery window, which ends at `restorableUntil` (RFC 3339, UTC).
-    @OrNull public var restorableSince: String?
-    @OrNull public var restorableUntil: String?
+    @ExplicitJSONNull public var restorableSince: String?
+    @ExplicitJSONNull public var restorableUntil: String?
     /// The time of the last successful test restore (RFC 3339, UTC).
-    @OrNull public var provenAt: String?
+    @ExplicitJSONNull public var provenAt: String?
     /// Why the last test restore failed.
-    @OrNull public var proofFailure: String?
+    @ExplicitJSONNull public var proofFailure: String?
     /// The megabytes copied so far by the full backup in progress.
-    @OrNull public var copyingMB: UInt64?
+    @ExplicitJSONNull public var copyingMB: UInt64?
     /// Why the full backup in progress is stalled. It resumes automatically.
-    @OrNull public var waiting: String?
+    @ExplicitJSONNull public var waiting: String?
     /// Why the last backup attempt failed.
-    @OrNull public var failure: String?
+    @ExplicitJSONNull public var failure: String?
 
     /// The id of the key that encrypts new backups.
-    @OrNull public var key: String?
+    @ExplicitJSONNull public var key: String?
     /// Problems that do not stop new backups, such as old ones that cannot be deleted.
-    @OrNull public var warnings: [String]?
+    @ExplicitJSONNull public var warnings: [String]?
 
     enum CodingKeys: String, CodingKey {
         case member, waiting, failure, key, warnings

@@ -22,13 +22,13 @@ public struct BridgeSiteStatus: Sendable, Hashable, Codable {
     /// cluster.
     public var state: String
     /// The problem that keeps the site from replicating, if any.
-    @OrNull public var trouble: String?
+    @ExplicitJSONNull public var trouble: String?
     /// The Galera cluster's `wsrep_gtid_domain_id`. `clusterID` is its `wsrep_cluster_state_uuid`.
-    @OrNull public var domain: UInt32?
-    @OrNull public var clusterID: String?
+    @ExplicitJSONNull public var domain: UInt32?
+    @ExplicitJSONNull public var clusterID: String?
     public var nodes: [GaleraNodeStatus]
-    @OrNull public var channel: BridgeChannelStatus?
-    @OrNull public var capture: BridgeCaptureStatus?
+    @ExplicitJSONNull public var channel: BridgeChannelStatus?
+    @ExplicitJSONNull public var capture: BridgeCaptureStatus?
     /// Why the bridge chose the Galera node marked `in_use`; omitted while it uses none.
     public var choice: String?
     /// Whether applications can currently write at the site. Earlier releases omit this.
@@ -66,7 +66,7 @@ public struct GaleraNodeStatus: Sendable, Hashable, Codable {
     /// The node's health: healthy, degraded, donor, joining, desynced, non-primary, rejecting, unreachable or
     /// mismatched.
     public var verdict: String
-    @OrNull public var reason: String?
+    @ExplicitJSONNull public var reason: String?
     /// Whether the bridge reads this Galera node's binlog, or runs its replication channel on it.
     public var inUse: Bool
     /// The wsrep state that the node last reported, such as Synced or Donor/Desynced.
@@ -75,7 +75,7 @@ public struct GaleraNodeStatus: Sendable, Hashable, Codable {
     public var receiveQueue: Int
     public var flowControlPausedNs: UInt64
     public var gtid: String
-    @OrNull public var roundTripMS: Double?
+    @ExplicitJSONNull public var roundTripMS: Double?
 
     enum CodingKeys: String, CodingKey {
         case endpoint, name, verdict, reason, gtid
@@ -109,8 +109,8 @@ public struct BridgeChannelStatus: Sendable, Hashable, Codable {
     public var endpoint: String
     public var running: Bool
     /// The replication channel's `Seconds_Behind_Master`.
-    @OrNull public var secondsBehind: UInt64?
-    @OrNull public var error: String?
+    @ExplicitJSONNull public var secondsBehind: UInt64?
+    @ExplicitJSONNull public var error: String?
 
     enum CodingKeys: String, CodingKey {
         case endpoint, running, error
@@ -126,7 +126,7 @@ public struct BridgeChannelStatus: Sendable, Hashable, Codable {
 }
 
 public struct BridgeCaptureStatus: Sendable, Hashable, Codable {
-    @OrNull public var endpoint: String?
+    @ExplicitJSONNull public var endpoint: String?
     /// Whether capture is paused because the log is full or its disk is slow. The source's binlogs buffer the backlog.
     public var paused: Bool
     public var gtid: String
@@ -152,11 +152,11 @@ public struct BridgeCaptureStatus: Sendable, Hashable, Codable {
 public struct BridgeLinkStatus: Sendable, Hashable, Codable {
     public var member: String
     public var connected: Bool
-    @OrNull public var roundTripMS: Double?
+    @ExplicitJSONNull public var roundTripMS: Double?
     /// The number of committed entries not yet on the member's disk; nil unless this node is the leader.
-    @OrNull public var behind: UInt64?
+    @ExplicitJSONNull public var behind: UInt64?
     /// Milliseconds since the last message from the member; nil if unknown.
-    @OrNull public var lastContactMS: UInt64?
+    @ExplicitJSONNull public var lastContactMS: UInt64?
 
     enum CodingKeys: String, CodingKey {
         case member, connected, behind
@@ -192,9 +192,9 @@ public struct SiteReloadStatus: Sendable, Hashable, Codable {
     /// The compressed bytes received over the link for the reload.
     public var receivedBytes: UInt64 = 0
     /// Why the last reload attempt failed. It is retried while `state` is `running`.
-    @OrNull public var failure: String?
+    @ExplicitJSONNull public var failure: String?
     /// Where the writes that only this site had were exported to.
-    @OrNull public var orphans: String?
+    @ExplicitJSONNull public var orphans: String?
     /// The DDL statements that this site's servers rejected.
     public var leftOut: [String] = []
 

@@ -3,7 +3,7 @@ import ClusterCore
 /// The response of `GET /cluster`. `GET /cluster/nodes` returns only ``members``.
 public struct ClusterStatus: Sendable, Hashable, Codable {
     /// The leader's `node.id`.
-    @OrNull public var leaderID: String?
+    @ExplicitJSONNull public var leaderID: String?
     public var term: Term
     public var members: [MemberStatus]
     /// True if the members bridge Galera clusters, which commit without waiting for the log; otherwise omitted.
@@ -60,10 +60,10 @@ public struct MemberStatus: Sendable, Hashable, Codable {
     public var api: String
     public var state: MemberState
     /// The highest LSN that the leader knows to be durable on the member; nil if this node does not know it.
-    @OrNull public var matchLSN: LSN?
-    @OrNull public var appliedLSN: LSN?
+    @ExplicitJSONNull public var matchLSN: LSN?
+    @ExplicitJSONNull public var appliedLSN: LSN?
     /// Milliseconds since the last message from the member; nil if there never was one.
-    @OrNull public var lastContactMS: UInt64?
+    @ExplicitJSONNull public var lastContactMS: UInt64?
     /// Why the member's database is not active or accepts no data; omitted while it is healthy.
     public var condition: MemberCondition?
     /// On a bridge, whether applications can currently write at the member's site.
@@ -133,9 +133,9 @@ public struct MemberCondition: Sendable, Hashable, Codable {
     /// What is wrong with the member, in one sentence.
     public var reason: String
     /// What the agent is doing to fix the problem.
-    @OrNull public var action: String?
+    @ExplicitJSONNull public var action: String?
     /// What an operator can do to fix the problem.
-    @OrNull public var advice: String?
+    @ExplicitJSONNull public var advice: String?
     /// True if the database works but has reached its connection limit; otherwise omitted.
     public var full: Bool?
     /// True if the member's log disk hangs or fails, so that it acknowledges no writes; otherwise omitted.
@@ -176,7 +176,7 @@ public struct MemberRebuildStatus: Sendable, Hashable, Codable {
     public var bytesCopied: UInt64
     public var bytesTotal: UInt64
     public var bytesPerSecond: UInt64
-    @OrNull public var secondsLeft: Double?
+    @ExplicitJSONNull public var secondsLeft: Double?
     /// Why the last rebuild attempt failed; omitted if it did not.
     public var failure: String?
 

@@ -5,14 +5,14 @@ public struct NodeRoute: Sendable, Hashable, Codable {
     public var clusterID: String
     public var number: NodeNumber
     /// The node's name; nil from an older release.
-    @OrNull public var node: String?
+    @ExplicitJSONNull public var node: String?
     public var term: Term
     /// The database's role state: a `primary` accepts writes, and a `replica` applies the log.
     public var database: String
     /// The database's advertised `host:port`; nil for a witness.
-    @OrNull public var address: String?
+    @ExplicitJSONNull public var address: String?
     /// The age of the oldest transaction that the database has not applied; nil if unknown.
-    @OrNull public var lagSeconds: Double?
+    @ExplicitJSONNull public var lagSeconds: Double?
     /// A primary's remaining lease, counted from when the request was sent. No other node can become leader during it.
     public var leaseMS: UInt64
     /// A human-readable reason why writes are impossible; empty if they are possible.
@@ -22,7 +22,7 @@ public struct NodeRoute: Sendable, Hashable, Codable {
 
     /// False while a replica's results could differ from the leader's, or its reads could block behind its applier. Nil
     /// from an older release.
-    @OrNull public var takesReads: Bool?
+    @ExplicitJSONNull public var takesReads: Bool?
     /// The ID of the drain that a primary asks proxies to perform before a planned switchover.
     public var drain: UInt32?
 

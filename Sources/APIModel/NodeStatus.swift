@@ -19,15 +19,15 @@ public struct NodeStatus: Sendable, Hashable, Codable {
     /// The replication links to the other members.
     public var links: [ReplicationLinkStatus]
     /// This node's catch-up progress; nil unless it is far behind the leader's log.
-    @OrNull public var catchUp: CatchUpProgress?
+    @ExplicitJSONNull public var catchUp: CatchUpProgress?
     /// The TLS status of the peer links; nil from an agent that does not report it.
-    @OrNull public var tls: TLS?
+    @ExplicitJSONNull public var tls: TLS?
     /// The status of the Galera bridge; nil in other topologies.
-    @OrNull public var bridge: BridgeStatus?
+    @ExplicitJSONNull public var bridge: BridgeStatus?
     /// The backup status; nil if no member takes backups.
-    @OrNull public var backup: BackupStatus?
+    @ExplicitJSONNull public var backup: BackupStatus?
     /// The result of the leader's last comparison of the members' data.
-    @OrNull public var verification: VerificationStatus?
+    @ExplicitJSONNull public var verification: VerificationStatus?
 
     enum CodingKeys: String, CodingKey {
         case node, cluster, raft, log, database, lag, version, warnings, events, orphans, links, tls, bridge, backup,
@@ -91,9 +91,9 @@ extension NodeStatus {
         public var state: String
         public var term: Term
         /// The leader's `node.id`.
-        @OrNull public var leaderID: String?
+        @ExplicitJSONNull public var leaderID: String?
         /// `host:port` of the leader's HTTP API.
-        @OrNull public var leaderAPI: String?
+        @ExplicitJSONNull public var leaderAPI: String?
 
         enum CodingKeys: String, CodingKey {
             case state, term
@@ -139,9 +139,9 @@ extension NodeStatus {
         /// The state of the database role: `replica`, `promoting`, `primary`, …
         public var state: String
         /// The database's Unix socket path or `host:port`.
-        @OrNull public var endpoint: String?
+        @ExplicitJSONNull public var endpoint: String?
         /// The database's GTID position in MariaDB's notation; empty if nothing was ever written.
-        @OrNull public var gtid: String?
+        @ExplicitJSONNull public var gtid: String?
         public var writable: Bool
 
         public init(mode: String, state: String, endpoint: String?, gtid: String?, writable: Bool) {
@@ -157,7 +157,7 @@ extension NodeStatus {
         /// Committed entries that the database has not applied.
         public var entries: UInt64
         /// The age of the oldest unapplied entry; nil if unknown.
-        @OrNull public var seconds: Double?
+        @ExplicitJSONNull public var seconds: Double?
 
         public init(entries: UInt64, seconds: Double?) {
             self.entries = entries
@@ -171,13 +171,13 @@ extension NodeStatus {
     public struct TLS: Sendable, Hashable, Codable {
         public var enabled: Bool
         /// The name in this node's certificate.
-        @OrNull public var certificate: String?
+        @ExplicitJSONNull public var certificate: String?
         /// When this node's certificate expires (RFC 3339, UTC).
-        @OrNull public var notAfter: String?
+        @ExplicitJSONNull public var notAfter: String?
         /// Whole days until this node's certificate expires; negative once it has.
-        @OrNull public var daysLeft: Int?
+        @ExplicitJSONNull public var daysLeft: Int?
         /// When the last CA certificate that this node trusts expires.
-        @OrNull public var caNotAfter: String?
+        @ExplicitJSONNull public var caNotAfter: String?
 
         enum CodingKeys: String, CodingKey {
             case enabled, certificate

@@ -24,9 +24,9 @@ public struct OrphanExportSummary: Sendable, Hashable, Codable {
     public var exportedAt: String
     public var state: State
     /// The number of exported transactions; nil if the export's files do not record it.
-    @OrNull public var transactions: Int?
+    @ExplicitJSONNull public var transactions: Int?
     /// Why the export cannot be applied.
-    @OrNull public var obstacle: String?
+    @ExplicitJSONNull public var obstacle: String?
 
     enum CodingKeys: String, CodingKey {
         case name, directory, state, transactions, obstacle
@@ -46,17 +46,17 @@ public struct OrphanExportSummary: Sendable, Hashable, Codable {
 }
 
 /// A row change formatted for display. Values are written like SQL literals, and long ones are shortened.
-public struct DisplayedChange: Sendable, Hashable, Codable {
+public struct DisplayedRowChange: Sendable, Hashable, Codable {
     /// The changed table, as `schema.table`.
     public var table: String
     /// The column names, or `@1`, `@2` and so on if the table's definition is unknown.
     public var columns: [String]
     /// The row's before image; nil for an insert.
-    @OrNull public var before: [String]?
+    @ExplicitJSONNull public var before: [String]?
     /// The row's after image; nil for a delete.
-    @OrNull public var after: [String]?
+    @ExplicitJSONNull public var after: [String]?
     /// In a conflict: the row that the database has under the same key.
-    @OrNull public var current: [String]?
+    @ExplicitJSONNull public var current: [String]?
 
     public init(table: String, columns: [String], before: [String]?, after: [String]?, current: [String]? = nil) {
         self.table = table
@@ -73,11 +73,11 @@ public struct DisplayedTransaction: Sendable, Hashable, Codable {
     /// When the transaction was written, in UTC.
     public var time: String
     public var statements: [String]
-    public var changes: [DisplayedChange] = []
+    public var changes: [DisplayedRowChange] = []
     /// The number of changed rows that are not listed in `changes`.
     public var omitted = 0
     /// Describes any part of the transaction that could not be decoded.
-    @OrNull public var problem: String?
+    @ExplicitJSONNull public var problem: String?
 
     public init(gtid: String, time: String, statements: [String], problem: String?) {
         self.gtid = gtid
@@ -91,7 +91,7 @@ public struct DisplayedTransaction: Sendable, Hashable, Codable {
 public struct OrphanPage: Sendable, Hashable, Codable {
     public var transactions: [DisplayedTransaction]
     /// The parameter `from` for the next page; nil on the last one.
-    @OrNull public var next: Int?
+    @ExplicitJSONNull public var next: Int?
 
     public init(transactions: [DisplayedTransaction], next: Int?) {
         self.transactions = transactions
@@ -123,9 +123,9 @@ public struct OrphanOutcome: Sendable, Hashable, Codable {
     public var result: Result
     public var reason: String?
     /// The row that conflicts.
-    public var change: DisplayedChange?
+    public var change: DisplayedRowChange?
 
-    public init(gtid: String, result: Result, reason: String? = nil, change: DisplayedChange? = nil) {
+    public init(gtid: String, result: Result, reason: String? = nil, change: DisplayedRowChange? = nil) {
         self.gtid = gtid
         self.result = result
         self.reason = reason
@@ -144,9 +144,9 @@ public struct OrphanReport: Sendable, Hashable, Codable {
     /// The first few transactions that conflict or are unsupported.
     public var unapplied: [OrphanOutcome] = []
     /// Whether the diverged site of a bridge rejoins; nil when no site waits for this export.
-    @OrNull public var rejoins: Bool?
+    @ExplicitJSONNull public var rejoins: Bool?
     /// Why the site cannot rejoin without `wolfscale bridge reload`.
-    @OrNull public var reloadReason: String?
+    @ExplicitJSONNull public var reloadReason: String?
 
     enum CodingKeys: String, CodingKey {
         case name, applied, conflicts, unsupported, unapplied, rejoins
@@ -168,9 +168,9 @@ public struct BridgeConflict: Sendable, Hashable, Codable {
     /// MariaDB's error message, with row values unredacted.
     public var error: String
     /// The first transaction that the site lacks.
-    @OrNull public var transaction: DisplayedTransaction?
+    @ExplicitJSONNull public var transaction: DisplayedTransaction?
     /// The transaction's first row change that conflicts with the site's data.
-    @OrNull public var conflict: OrphanOutcome?
+    @ExplicitJSONNull public var conflict: OrphanOutcome?
 
     public init(node: String, error: String, transaction: DisplayedTransaction?, conflict: OrphanOutcome?) {
         self.node = node

@@ -8,8 +8,8 @@ public struct EventRecord: Sendable, Hashable, Codable {
     public var kind: String
     /// A sentence that describes the event and its cause.
     public var message: String
-    @OrNull public var term: Term?
-    @OrNull public var lsn: LSN?
+    @ExplicitJSONNull public var term: Term?
+    @ExplicitJSONNull public var lsn: LSN?
 
     public init(time: String, kind: String, message: String, term: Term? = nil, lsn: LSN? = nil) {
         self.time = time
@@ -58,7 +58,7 @@ public struct EndpointHealth: Sendable, Hashable, Codable {
     /// Whether the bridge currently replicates from or to this Galera node.
     public var inUse: Bool
     /// Why the Galera node is unhealthy.
-    @OrNull public var reason: String?
+    @ExplicitJSONNull public var reason: String?
 
     enum CodingKeys: String, CodingKey {
         case endpoint, healthy, reason

@@ -16,15 +16,15 @@ public struct ReplicationLinkStatus: Sendable, Hashable, Codable {
     /// The member's `node.id`.
     public var peer: String
     public var state: State
-    @OrNull public var rttMS: Double?
+    @ExplicitJSONNull public var rttMS: Double?
     /// The link's compression: `zstd`, or `none` if batches are sent as they are stored in the log.
     public var compression = "none"
     /// The zstd compression level.
-    @OrNull public var level: Int?
+    @ExplicitJSONNull public var level: Int?
     /// The kernel's name of the TCP congestion control algorithm on the bulk connections.
-    @OrNull public var congestion: String?
+    @ExplicitJSONNull public var congestion: String?
     /// Why the configured TCP congestion control algorithm could not be set.
-    @OrNull public var congestionRefused: String?
+    @ExplicitJSONNull public var congestionRefused: String?
     public var streams = 0
     /// The total bytes sent to the member, before (`bytesRaw`) and after (`bytesWire`) the link's compression.
     public var bytesRaw: UInt64 = 0
@@ -34,10 +34,10 @@ public struct ReplicationLinkStatus: Sendable, Hashable, Codable {
     /// The flow control credit: the bytes that this node may send before the member grants more.
     public var creditBytes: UInt64 = 0
     public var queuedBytes: UInt64 = 0
-    @OrNull public var obstacle: String?
-    @OrNull public var lastFailure: String?
+    @ExplicitJSONNull public var obstacle: String?
+    @ExplicitJSONNull public var lastFailure: String?
     /// The member's catch-up progress; nil unless it is far behind.
-    @OrNull public var catchUp: CatchUpProgress?
+    @ExplicitJSONNull public var catchUp: CatchUpProgress?
 
     enum CodingKeys: String, CodingKey {
         case peer, state, compression, level, congestion, streams, obstacle
@@ -64,7 +64,7 @@ public struct CatchUpProgress: Sendable, Hashable, Codable {
     public var bytesLeft: UInt64
     public var bytesPerSecond: UInt64
     /// The estimated time until the member has caught up; nil while the backlog is not shrinking.
-    @OrNull public var etaSeconds: Double?
+    @ExplicitJSONNull public var etaSeconds: Double?
     /// The size of the backlog when the catch-up began.
     public var bytesAtBegin: UInt64
 

@@ -37,8 +37,8 @@ public struct VerificationStatus: Sendable, Hashable, Codable {
         public var name: String
         /// The leader's definition of the object, possibly shortened; nil if it lacks the object, and empty for
         /// passwords.
-        @OrNull public var leader: String?
-        @OrNull public var member: String?
+        @ExplicitJSONNull public var leader: String?
+        @ExplicitJSONNull public var member: String?
         /// A human-readable description of the difference.
         public var text: String
 
@@ -52,21 +52,21 @@ public struct VerificationStatus: Sendable, Hashable, Codable {
     }
 
     /// The table being compared; nil if no verification is running.
-    @OrNull public var table: String?
+    @ExplicitJSONNull public var table: String?
     /// When the last comparison ended; RFC 3339, UTC.
-    @OrNull public var finishedAt: String?
+    @ExplicitJSONNull public var finishedAt: String?
     /// When a verification of all tables last finished.
-    @OrNull public var completeAt: String?
+    @ExplicitJSONNull public var completeAt: String?
     /// When differences were last found; nil once all tables were compared without any.
-    @OrNull public var differedAt: String?
+    @ExplicitJSONNull public var differedAt: String?
     public var tables: Int
     /// Tables that cannot be compared, with the reason, and members that did not take part.
     public var skipped: [String]
     public var differences: [Difference]
     /// The differences in accounts and schema objects. Earlier releases compare only rows and omit this.
-    @OrNull public var definitions: [SchemaDifference]?
+    @ExplicitJSONNull public var definitions: [SchemaDifference]?
     /// Why the last verification was aborted.
-    @OrNull public var failure: String?
+    @ExplicitJSONNull public var failure: String?
 
     enum CodingKeys: String, CodingKey {
         case table, tables, skipped, differences, definitions, failure

@@ -57,8 +57,6 @@ package final class Import: NodeComponent {
         }
     }
 
-    package func stop() { job.cancel() }
-
     /// The error of the last attempt; nil once the current attempt makes progress.
     private var currentFailure: String? {
         guard let progress = worker?.progress.now, progress.sourcePosition != GTIDPosition() else { return job.failure }

@@ -90,7 +90,7 @@ struct OrphanApplier {
         }
         return RowChangeWriter.Refusal(
             result: .conflict, reason: "it changes the same row as \(gtid), which was not applied",
-            change: DisplayedChange(change, table: table))
+            change: DisplayedRowChange(change, table: table))
     }
 
     private mutating func block(_ transaction: LoggedTransaction, _ session: SQLSession) throws(SQLError) {

@@ -38,7 +38,7 @@ package enum OrphanDisplay {
     }
 }
 
-extension DisplayedChange {
+extension DisplayedRowChange {
     /// Renders a row change for display. Without a matching table definition, the columns are numbered.
     init(_ change: RowChange, table: TableDefinition?) {
         let columns =
@@ -66,7 +66,7 @@ extension DisplayedTransaction {
             problem: transaction.problem?.shortened(to: 300))
         var size = 0
         for change in transaction.changes where size <= bytesMax {
-            let displayed = DisplayedChange(change, table: table(change.table.name))
+            let displayed = DisplayedRowChange(change, table: table(change.table.name))
             changes.append(displayed)
             size += displayed.size
         }

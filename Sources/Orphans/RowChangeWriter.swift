@@ -17,7 +17,7 @@ package struct RowChangeWriter {
     package struct Refusal {
         package var result: OrphanOutcome.Result
         package var reason: String
-        package var change: DisplayedChange?
+        package var change: DisplayedRowChange?
     }
 
     /// What the changes of a dry run would have done, by hashes of keys and rows.
@@ -95,7 +95,7 @@ package struct RowChangeWriter {
             return Refusal(
                 result: Self.constraintErrors.contains(error.errno) ? .conflict : .unsupported,
                 reason: "error \(error.errno): \(error.message.shortened(to: 300))",
-                change: DisplayedChange(change, table: table))
+                change: DisplayedRowChange(change, table: table))
         }
     }
 
@@ -172,8 +172,8 @@ package struct RowChangeWriter {
 
     private func display(
         _ change: RowChange, _ table: TableDefinition, _ condition: String?, _ session: SQLSession
-    ) throws(SQLError) -> DisplayedChange {
-        var displayed = DisplayedChange(change, table: table)
+    ) throws(SQLError) -> DisplayedRowChange {
+        var displayed = DisplayedRowChange(change, table: table)
         guard let condition else { return displayed }
         let columns = table.columns.map(\.selection).joined(separator: ", ")
         try session.stream("SELECT \(columns) FROM \(table.name.inBackticks) WHERE \(condition) LIMIT 1") { row in

@@ -37,7 +37,7 @@ package protocol ServerRepair: AnyObject, Sendable {
 /// The repair commands of a database that the agent reaches only by SQL.
 @NodeLoop
 package protocol SiteRepair: AnyObject, Sendable {
-    func retryBridge(acceptingOrphans: Bool) async throws(AdministrationError) -> BridgeRetry
+    func retryBridge(acceptingOrphans: Bool) async throws(AdministrationError) -> BridgeRetryResult
     func reloadSite(_ request: SiteReloadRequest) async throws(AdministrationError) -> SiteReloadStatus
     var reloadStatus: SiteReloadStatus { get }
     /// The transaction at which the applier has stopped; nil if it has not.

@@ -78,7 +78,7 @@ package final class OrphanService: NodeComponent {
         backend.logAbandoned(export)
         history.flush()
         logger.critical(
-            "the cluster went on without this node; transactions that only its log had are exported",
+            "the cluster continued without this node; transactions that only its log had are exported",
             metadata: ["path": "\(directory)"])
         history.record("recovery", "\(export.count) transactions that only this log had are in \(directory)")
         return nil

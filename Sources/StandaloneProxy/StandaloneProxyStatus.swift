@@ -72,7 +72,7 @@ struct ProxyStatus: Encodable {
     var version: String
     var clients: ClientConnections
     /// The database that receives writes; nil if none is writable.
-    @OrNull var writes: Backend?
+    @ExplicitJSONNull var writes: Backend?
     /// Why no database is writable.
     var reason: String?
     /// The databases that receive reads. If empty, reads go to the database that receives writes.

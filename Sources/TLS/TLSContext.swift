@@ -11,11 +11,11 @@ public final class TLSContext: @unchecked Sendable {  // OpenSSL lets threads sh
         /// Accepts any peer. A server does not request a client certificate.
         case anybody
         /// Requires a certificate signed by a trusted CA, without checking its name.
-        case signed(by: Authorities)
+        case signed(by: TrustedCAs)
         /// For servers: a client certificate is optional, but must be signed by a trusted CA if presented.
-        case signedOrNone(by: Authorities)
+        case signedOrNone(by: TrustedCAs)
         /// For clients: requires a certificate from a trusted CA that names the dialled host or the peer's IP address.
-        case signedForHost(by: Authorities)
+        case signedForHost(by: TrustedCAs)
         /// Custom verification. The closure receives the peer's chain, leaf first, and returns a reason to reject it,
         /// or nil.
         case judged(by: @Sendable ([Certificate]) -> String?)
@@ -95,7 +95,7 @@ public struct TLSIdentity: Sendable {
 }
 
 /// A set of trusted certificate authorities.
-public enum Authorities: Sendable {
+public enum TrustedCAs: Sendable {
     case only([Certificate])
     /// The operating system's CAs, plus the given ones.
     case system(and: [Certificate] = [])

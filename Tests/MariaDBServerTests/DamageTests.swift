@@ -73,10 +73,10 @@ import Testing
 }
 
 @Suite struct DamageListTests {
-    private let note = Damage(object: "shop.note", reason: "corrupt")
+    private let note = CorruptObject(object: "shop.note", reason: "corrupt")
 
     @Test func aCopyHelpsOnlyFromAMemberThatIsBetterOff() {
-        var list = DamageList()
+        var list = CorruptObjectList()
         _ = list.add(note, at: Date())
         #expect(list.repairable(from: [[]]) == note)
         #expect(list.repairable(from: []) == nil)
@@ -84,7 +84,7 @@ import Testing
     }
 
     @Test func damageThatCameWithACopyCausesNoOther() {
-        var list = DamageList()
+        var list = CorruptObjectList()
         let now = Date()
         _ = list.add(note, at: now)
         list.databaseReplaced(at: now)

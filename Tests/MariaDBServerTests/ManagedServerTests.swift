@@ -103,9 +103,11 @@ import Testing
     }
 
     private func server(_ directory: String) -> ManagedServer {
-        let options = ServerOptions(
-            paths: ServerPaths(dataDirectory: directory), number: NodeNumber(1), host: "127.0.0.1", port: 3306,
-            extra: [])
+        var configuration = Configuration()
+        configuration.node.dataDirectory = directory
+        configuration.database.host = "127.0.0.1"
+        configuration.proxy.enabled = false
+        let options = ServerOptions(configuration, number: NodeNumber(1), user: nil)
         return ManagedServer(
             options: options, account: AgentAccount(password: ""), application: "shop", logger: Logger(label: "test"),
             threads: .singleton, clock: SystemClock())

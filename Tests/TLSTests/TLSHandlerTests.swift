@@ -70,7 +70,7 @@ private struct Line {
 
 /// An authority, and a certificate that it has signed.
 private struct Party {
-    let authority: Authorities
+    let authority: TrustedCAs
     let identity: TLSIdentity
 
     init(named names: String = "DNS:db1.example") throws {

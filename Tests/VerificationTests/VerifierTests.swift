@@ -97,7 +97,7 @@ import Testing
     }
 
     @Test func theWalkAdaptsItsRangesAndCoversEachTable() {
-        var walk = TableWalk([table, table], rows: 4, limits: 3...6, target: .seconds(1))
+        var walk = TableRangeIterator([table, table], rows: 4, limits: 3...6, target: .seconds(1))
         walk.advance(past: .init(through: ["4"]), took: .zero)
         #expect(walk.rows == 6 && walk.remainder == .init(after: ["4"]))
         walk.advance(past: walk.remainder, took: .seconds(2))

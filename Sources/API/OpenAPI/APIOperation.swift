@@ -236,7 +236,8 @@ extension APIOperation {
         APIOperation(
             method: "POST", path: "/bridge/retry", access: .administer,
             summary: "Resume this node's stopped bridge site",
-            body: "BridgeRetry", needsBody: false, response: "BridgeRetryResult", errorCodes: [409, 413, 415, 503]),
+            body: "BridgeRetryResult", needsBody: false, response: "BridgeRetryResult",
+            errorCodes: [409, 413, 415, 503]),
         APIOperation(
             method: "GET", path: "/bridge/reload", access: .status,
             summary: "The progress of this bridge site's reload", response: "SiteReload",

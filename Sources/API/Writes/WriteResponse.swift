@@ -4,11 +4,11 @@ import ClusterCore
 /// The response to a single insert, update, delete or DDL statement.
 struct WriteResponse: Sendable, Hashable, Codable {
     /// The write's position in the replicated log; null if it changed nothing or its LSN is unavailable.
-    @OrNull var lsn: LSN?
+    @ExplicitJSONNull var lsn: LSN?
     /// The write's GTID; null if it changed nothing.
-    @OrNull var gtid: String?
+    @ExplicitJSONNull var gtid: String?
     /// The inserted row's primary key: a generated Snowflake ID, the client's value, or the AUTO_INCREMENT value.
-    @OrNull var id: RowID?
+    @ExplicitJSONNull var id: RowID?
     var affectedRows: UInt64
     /// True if an earlier request with the same idempotency key did the write, otherwise omitted. `gtid` is then a
     /// position that includes the write.
@@ -40,7 +40,7 @@ enum AnyWriteResponse: Sendable {
 struct OperationResult: Sendable, Hashable, Codable {
     var affectedRows: UInt64
     /// The inserted row's primary key, as in ``WriteResponse/id``.
-    @OrNull var id: RowID?
+    @ExplicitJSONNull var id: RowID?
 
     enum CodingKeys: String, CodingKey {
         case id
@@ -51,8 +51,8 @@ struct OperationResult: Sendable, Hashable, Codable {
 /// The response of `POST /write/transaction`.
 struct TransactionResponse: Sendable, Hashable, Codable {
     /// The transaction's LSN and GTID, null in the same cases as in ``WriteResponse``.
-    @OrNull var lsn: LSN?
-    @OrNull var gtid: String?
+    @ExplicitJSONNull var lsn: LSN?
+    @ExplicitJSONNull var gtid: String?
     /// One result per operation, in request order.
     var results: [OperationResult]
     /// True if an earlier request with the same idempotency key ran the transaction. `gtid` is then a position that

@@ -80,7 +80,7 @@ extension AgentAssembly {
         let proxy = MySQLProxy(
             settings, accounts: accounts,
             dialler: configuration.proxy.tunnel ? TunnelDialler(network: node.network) : DirectDialler(),
-            finder: MemberSessions(environment: node.environment), group: MultiThreadedEventLoopGroup.singleton,
+            finder: RemoteSessionFinder(environment: node.environment), group: MultiThreadedEventLoopGroup.singleton,
             logger: logger
         ) { _ in readiness.reached(.proxy) }
         await NodeLoop.run {

@@ -50,7 +50,7 @@ extension Node {
             .gauge("wolfscale_healthy", "1 while GET /health answers 200.", health == .ok),
             .gauge("wolfscale_warnings", "Number of warnings in GET /status.", UInt64(status.warnings.count)),
             .gauge(
-                "wolfscale_orphans", "Transactions that this database had and the committed log has not.",
+                "wolfscale_orphans", "Transactions that this database had and the committed log lacks.",
                 UInt64(status.orphans.reduce(0) { $0 + $1.transactions })),
             .gauge(
                 "wolfscale_guarantee_broken", "1 after a commit went through without a majority.",
@@ -74,7 +74,7 @@ extension Node {
                 "wolfscale_raft_prevotes_total", "Rounds in which this node asked whether it would win an election.",
                 raftLog.preVotes),
             .counter(
-                "wolfscale_raft_leader_changes_total", "New leaders that this node heard of.",
+                "wolfscale_raft_leader_changes_total", "New leaders that this node has seen.",
                 raftLog.leaderChanges),
             .counter(
                 "wolfscale_raft_leaderships_total", "Times this node became leader.", raftLog.leaderships),
@@ -98,7 +98,7 @@ extension Node {
                 member.appliedLSN.map { (["member": member.id], Double($0.rawValue)) }
             },
             .each(
-                .gauge, "wolfscale_member_last_contact_seconds", "Time since this node heard of the member.", members
+                .gauge, "wolfscale_member_last_contact_seconds", "Time since the member's last report.", members
             ) { member in member.lastContactMS.map { (["member": member.id], Double($0) / 1_000) } },
         ]
     }

@@ -69,7 +69,7 @@ extension Node: LocalMember {
         report.tokens = credentials.apiTokens.fingerprint
         report.apiByLink = configuration.apiSocket != nil
         report.renewedKeys = consensus.members.removed.renewed
-        story.fill(&report)
+        timeline.fill(&report)
         report.siteTakeover = configuration.cluster.siteTakeover
         if cluster.isLeader {
             report.catchUps = Dictionary(uniqueKeysWithValues: flow.catchUps.map { ("\($0.key)", $0.value) })
@@ -83,8 +83,8 @@ extension Node: LocalMember {
 
     func received(_ report: PeerReport, from peer: NodeNumber) {
         let now = clock.now
-        story.merge((report.story ?? []) + (report.troubles ?? []))
-        story.observe(report, of: peer, at: now)
+        timeline.merge((report.story ?? []) + (report.troubles ?? []))
+        timeline.observe(report, of: peer, at: now)
         credentials.passes.received(report.apiKey, from: peer.rawValue, isLinked: report.apiByLink == true)
         if let renewed = report.renewedKeys { credentials.learn(renewedKeys: renewed) }
         if peer == cluster.leader { settings.received(report) }

@@ -49,8 +49,8 @@ extension Node {
     /// The five newest events, plus the three newest timeline entries.
     private var recentEvents: [EventRecord] {
         let all = history.recent.filter { !Self.elections.contains($0.kind) }.records
-        let story = all.indices.filter { all[$0].kind == "cluster" }.prefix(3)
-        return all.indices.filter { $0 < 5 || story.contains($0) }.map { all[$0] }
+        let timeline = all.indices.filter { all[$0].kind == "cluster" }.prefix(3)
+        return all.indices.filter { $0 < 5 || timeline.contains($0) }.map { all[$0] }
     }
 
     private var raftState: String {

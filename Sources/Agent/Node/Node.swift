@@ -30,7 +30,7 @@ final class Node: NodeComponent {
     let flow: FlowControl
     let credentials: NodeCredentials
     let address: MemberAddressUpdater
-    let story: ClusterEventRecorder
+    let timeline: ClusterEventRecorder
     let permits: RebuildPermits
     let backupCoordinator: BackupCoordinator
     /// Nil without a backup destination.
@@ -58,14 +58,15 @@ final class Node: NodeComponent {
         purger = LogPurger(consensus)
         credentials = try NodeCredentials(environment, network: network, removed: consensus.members.removed, tls: tls)
         address = MemberAddressUpdater(environment)
-        story = ClusterEventRecorder(environment)
+        timeline = ClusterEventRecorder(environment)
         permits = RebuildPermits(environment)
         backupCoordinator = BackupCoordinator(environment)
         backend =
             switch (configuration.node.role, configuration.replication.mode) {
             case (.witness, _): Witness(consensus)
             case (_, .quorum):
-                try MariaDBBackend(leadership, relayServer: relayServer, flow: flow, story: story, permits: permits)
+                try MariaDBBackend(
+                    leadership, relayServer: relayServer, flow: flow, timeline: timeline, permits: permits)
             case (_, .async): try GaleraBackend(leadership, relayServer: relayServer)
             }
         backups = backend.jobDatabase.flatMap { [backupCoordinator] in BackupService(environment, $0, backupCoordinator)

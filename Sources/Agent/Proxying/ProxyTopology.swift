@@ -119,7 +119,7 @@ extension NodeEnvironment {
 }
 
 /// Finds the session that a KILL is for at the proxies of the other members.
-struct MemberSessions: SessionFinder {
+struct RemoteSessionFinder: SessionFinder {
     let environment: NodeEnvironment
 
     func find(_ question: KillTargetQuery, at proxy: UInt16?) async -> (SessionLocation, BackendAddress?)? {

@@ -6,29 +6,20 @@ import Logging
 import MariaDBClient
 import Platform
 
-/// Proves that the newest backup is restorable: restores it into a scratch server and checks every table. A sample of
-/// tables is compared with the live database at the same transaction.
-package struct BackupCheck {
-    let catalog: BackupCatalog
-    let server: ScratchServer
-    let configuration: Configuration
-    let logger: Logger
-
-    package init(catalog: BackupCatalog, server: ScratchServer, configuration: Configuration, logger: Logger) {
-        self.catalog = catalog
-        self.server = server
-        self.configuration = configuration
-        self.logger = logger
-    }
-
-    package struct Result: Encodable {
+extension ScratchServer {
+    /// The outcome of a successful `wolfscale backup check`.
+    package struct BackupCheckResult: Encodable {
         package var tables: Int
         package var position: String
         /// The number of tables that were compared with the live database.
         package var compared: Int
     }
 
-    package func run(_ progress: @escaping (String) -> Void) async throws -> Result {
+    /// Proves that the newest backup is restorable: restores it on this server and checks every table. A sample of
+    /// tables is compared with the live database at the same transaction.
+    package func checkNewestBackup(
+        in catalog: BackupCatalog, of configuration: Configuration, _ progress: @escaping (String) -> Void
+    ) async throws -> BackupCheckResult {
         let begun = Date()
         var (point, sample) = (try RestorePoint.find(.latest, in: catalog), LiveTableChecksums?.none)
         do {
@@ -42,9 +33,7 @@ package struct BackupCheck {
         if let (id, reason) = inventory.unusable.first(where: { $0.key > point.copy.id }) {
             throw CommandFailure("the backup \(id) cannot be restored: \(reason). Make a new one: wolfscale backup now")
         }
-        let session = try await ScratchRestore(
-            catalog: catalog, server: server, serverOptions: configuration.database.serverOptions, logger: logger
-        ).run(to: point, progress)
+        let session = try await restore(point, from: catalog, of: configuration, progress)
         defer { session.close() }
         progress("checking the tables")
         let tables = try session.query(
@@ -70,7 +59,7 @@ package struct BackupCheck {
         do { try catalog.put(TrialRestoreRecord(at: begun, copy: point.copy.id, node: configuration.node.id)) } catch {
             progress("the date of this check could not be stored: \(error)")
         }
-        return Result(
+        return BackupCheckResult(
             tables: tables.count, position: try session.query("SELECT @@gtid_binlog_pos").scalar ?? "",
             compared: sample?.tables.count ?? 0)
     }

@@ -44,34 +44,25 @@ package struct RestoredServer {
     }
 }
 
-/// Restores a backup to a point in time on a temporary server.
-package struct ScratchRestore {
-    let catalog: BackupCatalog
-    let server: ScratchServer
-    let serverOptions: [String]
-    let logger: Logger
-
-    package init(catalog: BackupCatalog, server: ScratchServer, serverOptions: [String], logger: Logger) {
-        self.catalog = catalog
-        self.server = server
-        self.serverOptions = serverOptions
-        self.logger = logger
-    }
-
+extension ScratchServer {
     /// How long the scratch server may take to apply the log before the restore fails.
     private static let applyTimeout = Duration.seconds(24 * 3_600)
 
-    /// Returns a session on the restored server once it has applied the log.
-    package func run(to point: RestorePoint, _ progress: @escaping (String) -> Void) async throws -> SQLSession {
-        let values = try Configuration.scratchValues(server.folder, serverOptions)
-        let configuration = Configuration(values)
+    /// Restores a backup with the server options of the `live` node. Returns a session once the log is applied.
+    package func restore(
+        _ point: RestorePoint, from catalog: BackupCatalog, of live: Configuration,
+        _ progress: @escaping (String) -> Void
+    ) async throws -> SQLSession {
+        let values = try Configuration.scratchValues(folder, live.database.serverOptions)
+        let logger = Logger(label: "wolfscale")
         progress("unpacking the copy \(point.copy.id)")
-        try Restore(catalog: catalog, configuration: configuration, logger: logger, progress: progress).run(to: point)
+        try Restore(catalog: catalog, configuration: Configuration(values), logger: logger, progress: progress).run(
+            to: point)
         try ConfigurationTemplate.render(values).write(
-            toFile: server.folder + "/wolfscale.toml", atomically: true, encoding: .utf8)
-        let agent = try server.start()
+            toFile: folder + "/wolfscale.toml", atomically: true, encoding: .utf8)
+        let agent = try start()
         progress("applying the log")
-        let restored = RestoredServer(paths: ServerPaths(dataDirectory: server.folder))
+        let restored = RestoredServer(paths: ServerPaths(dataDirectory: folder))
         let end = point.gtid.map { " of \($0)" } ?? ""
         let deadline = ContinuousClock.now + Self.applyTimeout
         return try await restored.whenComplete {
@@ -79,7 +70,7 @@ package struct ScratchRestore {
                 throw CommandFailure("the restored server has not applied the log within \(Self.applyTimeout)")
             }
             if ChildProcess.wait(for: agent, within: .zero) != nil {
-                let log = FileManager.default.contents(atPath: server.folder + "/agent.log") ?? Data()
+                let log = FileManager.default.contents(atPath: folder + "/agent.log") ?? Data()
                 throw CommandFailure(
                     "the restored server did not start: \(String(decoding: log.suffix(2_000), as: UTF8.self))")
             }
@@ -118,7 +109,7 @@ package enum ScratchServerOptions {
     private static let poolBytes: ClosedRange<UInt64> = 128 << 20...4 << 30
 
     package static func make(from options: [String], availableBytes: UInt64 = availableMemory) -> [String] {
-        let kept = options.filter { !leftOut.contains(where: OptionLine(argument: $0).name.hasPrefix) }
+        let kept = options.filter { !leftOut.contains(where: OptionFileLine(argument: $0).name.hasPrefix) }
         let pool = min(max(availableBytes / 4, poolBytes.lowerBound), poolBytes.upperBound)
         // Scheduled events must not modify the restored data.
         return kept + ["innodb_buffer_pool_size=\(pool >> 20)M", "event_scheduler=OFF"]

@@ -37,8 +37,8 @@ package final class BackupService: NodeComponent {
     /// The state store key of the folder in which this member has seen the cluster's backups.
     private nonisolated static let folderKey = "backup_folder"
     /// How often the destination is read again. If somebody has deleted a backup, a new one may be due.
-    private static let recheckDelay = Duration.seconds(5)
     private static let catalogLifetime = Duration.seconds(3_600)
+    private static let recheckDelay = Duration.seconds(5)
 
     /// Returns nil if no backup destination is configured.
     package init?(_ environment: NodeEnvironment, _ database: any JobDatabase, _ coordinator: BackupCoordinator) {

@@ -9,11 +9,11 @@ struct AdoptedServerOptions {
     private let knownOptions: Set<String>
     private let installedPlugins: [String]
     /// The server options that have no system variable, in their original order.
-    private var verbatim: [OptionLine]
+    private var verbatim: [OptionFileLine]
     /// The system variables that are pinned to their values in the running server.
     var pinned: Set<String> = []
     /// The server options that have no system variable, and that a managed server must not have.
-    private(set) var dropped: [OptionLine] = []
+    private(set) var dropped: [OptionFileLine] = []
 
     private static let optionNames = [
         "time_zone": "default_time_zone", "tx_isolation": "transaction_isolation",
@@ -28,7 +28,7 @@ struct AdoptedServerOptions {
         (old, oldDirectory) = (server.profile, server.dataDirectory)
         knownOptions = old.settable.union(ServerProgram.optionNames(of: try ServerProgram.require("mariadbd")))
         installedPlugins = try server.installedPlugins().map(\.name)
-        verbatim = try server.loadedLibraries().map { OptionLine(name: "plugin_load_add", value: $0) }
+        verbatim = try server.loadedLibraries().map { OptionFileLine(name: "plugin_load_add", value: $0) }
 
         // The option file may have been edited since the start, so it gives only the names of variables, not their values.
         var named = old.configured.union(Self.alwaysPinned)
@@ -52,7 +52,7 @@ struct AdoptedServerOptions {
 
     func lines(for paths: ServerPaths) -> [String] {
         let variables = pinned.map { name -> String in
-            var option = OptionLine(name: Self.optionName(of: name), value: value(of: name, for: paths))
+            var option = OptionFileLine(name: Self.optionName(of: name), value: value(of: name, for: paths))
             // The server must still accept PROXY headers from the agent's proxy.
             if name == "proxy_protocol_networks", let networks = option.value, networks != "*" {
                 option.value = ([networks] + ServerOptions.ownAddresses(old.variables["bind_address"] ?? ""))
@@ -119,7 +119,7 @@ enum ServerVariableOwner {
 
     init(_ name: String) {
         let isGuaranteed =
-            name != "event_scheduler" && ServerOptions.guarantee.contains { OptionLine($0.option).name == name }
+            name != "event_scheduler" && ServerOptions.guarantee.contains { OptionFileLine($0.option).name == name }
         if Self.layoutNames.contains(name) {
             self = .layout
         } else if Self.agentNames.contains(name) {

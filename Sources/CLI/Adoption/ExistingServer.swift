@@ -122,11 +122,11 @@ struct ExistingServer {
     func tablesOutsideInnoDB() throws -> [NonInnoDBTable] { try DatabaseProbe.nonTransactionalTables(session) }
 
     /// The options from the server's option files and command line.
-    func startOptions() -> [OptionLine] {
+    func startOptions() -> [OptionFileLine] {
         let selectors = arguments.filter { $0.hasPrefix("--defaults-") || $0 == "--no-defaults" }
         let printed = try? ServerProgram.run("/usr/bin/env", context + ["my_print_defaults"] + selectors + ["--mysqld"])
         return ((printed ?? "").split(separator: "\n").map(String.init) + arguments).filter { $0.hasPrefix("--") }
-            .map { OptionLine(argument: String($0.dropFirst(2))) }
+            .map { OptionFileLine(argument: String($0.dropFirst(2))) }
     }
 
     /// Arguments for `env` that restore the working directory and the variables with which the server was started.

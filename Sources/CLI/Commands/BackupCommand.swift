@@ -140,10 +140,10 @@ struct BackupCommand: AsyncParsableCommand {
             let server = try ScratchServer(in: directory?.path ?? configuration.backupCheckDirectory)
             defer { server.remove() }
             StandardErrorLog.bootstrap(level: .error, format: .text)
-            let check = BackupCheck(
-                catalog: catalog, server: server, configuration: configuration, logger: Logger(label: "wolfscale"))
             do {
-                let result = try await check.run { [json] text in if !json { print(text) } }
+                let result = try await server.checkNewestBackup(in: catalog, of: configuration) { [json] text in
+                    if !json { print(text) }
+                }
                 if json { return try result.printAsJSON() }
                 let compared = result.compared > 0 ? "; \(result.compared) compared with this host's" : ""
                 print("the backup is good: \(result.tables) tables, to \(result.position)\(compared)")

@@ -40,7 +40,7 @@ struct BridgeCommand: AsyncParsableCommand {
             try await options.show(
                 .post, "/bridge/retry", body: BridgeRetryRequest(acceptOrphans: acceptOrphans ? true : nil),
                 timeout: .seconds(acceptOrphans ? 3_600 : 30)
-            ) { (result: BridgeRetry) in
+            ) { (result: BridgeRetryResult) in
                 "the site was \(result.before); it tries again now, see `wolfscale status`"
             }
         }

@@ -42,7 +42,7 @@ struct MembersCommand: AsyncParsableCommand {
     struct Remove: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "remove", abstract: "Remove a member from the cluster.",
-            discussion: "Its data stays where it is. To come back it must join anew with an empty data directory.")
+            discussion: "Its data stays where it is. To come back it must join again with an empty data directory.")
 
         @OptionGroup var options: ConfigurationOptions
         @Argument(help: "The member's node.id.") var id: String

@@ -198,7 +198,7 @@ enum OrphanFormatter {
             + (outcome.change.map { lines(of: $0) } ?? [])
     }
 
-    private static func lines(of change: DisplayedChange) -> [String] {
+    private static func lines(of change: DisplayedRowChange) -> [String] {
         let verb = change.before == nil ? "INSERT" : change.after == nil ? "DELETE" : "UPDATE"
         let rows = [("before: ", change.before), ("after:  ", change.after), ("current:", change.current)]
         return ["  \(verb) \(change.table)"]

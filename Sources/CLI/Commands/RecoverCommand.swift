@@ -70,7 +70,7 @@ struct RecoverCommand: AsyncParsableCommand {
         if let time = plan.lastWrittenAt { lines.append("The last entry was written at \(time).") }
         for member in plan.absent {
             let seen =
-                member.silentForSeconds.map { "silent for \(Int($0)) s" } ?? "not heard of since this agent started"
+                member.silentForSeconds.map { "silent for \(Int($0)) s" } ?? "not seen since this agent started"
             let more = member.lastLSN.map { last in
                 last > plan.lastLSN
                     ? ", and had \(UInt64(last - plan.lastLSN)) entries more then"

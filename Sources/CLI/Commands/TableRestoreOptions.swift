@@ -67,10 +67,7 @@ struct TableRestoreOptions: ParsableArguments {
                 login.end()
             }
             defer { server.remove() }
-            let session = try await ScratchRestore(
-                catalog: backup.catalog, server: server, serverOptions: configuration.database.serverOptions,
-                logger: Logger(label: "wolfscale")
-            ).run(to: point, say)
+            let session = try await server.restore(point, from: backup.catalog, of: configuration, say)
             session.close()
             let free = try DiskSpace(of: configuration.node.dataDirectory).availableBytes
             let result = try restore.run(from: session.configuration, freeBytes: free, say)

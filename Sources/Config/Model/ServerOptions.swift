@@ -54,25 +54,12 @@ package struct ServerOptions: Sendable {
     /// Where the server listens instead of ``ServerPaths/socket``, which is then a link to it.
     package var socket: String?
 
-    package init(
-        paths: ServerPaths, number: NodeNumber, host: String, port: Int, extra: [String], user: String? = nil,
-        takesProxyHeaders: Bool = false
-    ) {
-        self.paths = paths
-        self.number = number
-        self.host = host
-        self.port = port
-        self.extra = extra
-        self.user = user
-        self.takesProxyHeaders = takesProxyHeaders
-    }
-
     package init(_ configuration: Configuration, number: NodeNumber, user: String?) {
         let database = configuration.database
-        self.init(
-            paths: ServerPaths(dataDirectory: configuration.node.dataDirectory), number: number, host: database.host,
-            port: database.port, extra: database.serverOptions, user: user,
-            takesProxyHeaders: configuration.proxy.enabled)
+        (self.number, self.user) = (number, user)
+        paths = ServerPaths(dataDirectory: configuration.node.dataDirectory)
+        takesProxyHeaders = configuration.proxy.enabled
+        (host, port, extra) = (database.host, database.port, database.serverOptions)
         (extraHosts, socket) = (database.extraHosts, database.socket)
     }
 
@@ -86,11 +73,11 @@ package struct ServerOptions: Sendable {
 
     /// The user's server options that the agent overrides with another value.
     static func overridden(in lines: [String]) -> [(name: String, reason: String)] {
-        lines.map(OptionLine.init(_:)).compactMap { line in
+        lines.map(OptionFileLine.init(_:)).compactMap { line in
             if let owner = placement[line.name] { return (line.name, "\(owner) decides it") }
             // The agent applies the user's `event_scheduler` when the server becomes the leader.
             guard line.name != "event_scheduler",
-                let own = guarantee.first(where: { OptionLine($0.option).name == line.name }),
+                let own = guarantee.first(where: { OptionFileLine($0.option).name == line.name }),
                 !line.means(own.value)
             else { return nil }
             return (line.name, "the agent sets \(own.value), because \(own.reason)")
@@ -137,7 +124,7 @@ package struct ServerOptions: Sendable {
     package func value(of name: String) -> String? { Self.value(of: name, in: extra) }
 
     package static func value(of name: String, in lines: [String]) -> String? {
-        lines.map(OptionLine.init(_:)).last { $0.name == name }.map { $0.value ?? "ON" }
+        lines.map(OptionFileLine.init(_:)).last { $0.name == name }.map { $0.value ?? "ON" }
     }
 
     /// The statement that enables binlog expiry at runtime. In the option file, it would also purge at startup. After a

@@ -1,7 +1,7 @@
 import Platform
 
 /// A cursor over tables, in primary key ranges whose size adapts so that one checksum takes about `target`.
-package struct TableWalk {
+package struct TableRangeIterator {
     /// The number of rows in the next range.
     package private(set) var rows: Int
     /// The part of the current table that has not been covered yet.

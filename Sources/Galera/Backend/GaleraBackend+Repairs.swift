@@ -18,7 +18,7 @@ extension GaleraBackend: SiteRepair {
 
     /// Runs `wolfscale bridge retry`. Accepted orphans stay in this cluster: they are never shipped, and no longer
     /// block it.
-    package func retryBridge(acceptingOrphans: Bool) async throws(AdministrationError) -> BridgeRetry {
+    package func retryBridge(acceptingOrphans: Bool) async throws(AdministrationError) -> BridgeRetryResult {
         let before = site.state.name
         if site.choice.id == nil,
             site.endpoints.contains(where: { $0.verdict == .mismatched })
@@ -33,7 +33,7 @@ extension GaleraBackend: SiteRepair {
             "bridge.retry", "asked for, while the site was \(before)\(acceptingOrphans ? "; orphans accepted" : "")")
         site.releaseQuarantine()
         bridge.retry()
-        return BridgeRetry(before: before)
+        return BridgeRetryResult(before: before)
     }
 
     /// Adopts a cluster with a new UUID, as after a bootstrap without `grastate.dat` or from a copy. No write is

@@ -209,8 +209,8 @@ final class SiteSwitchover: NodeComponent {
         if dryRun {
             let contact = cluster.sourceSite.flatMap { cluster.timeSinceContact(with: $0.number) }
             let heard =
-                contact.map { "last heard of \(Int($0 / .seconds(1))) s ago" }
-                ?? "not heard of since this agent started"
+                contact.map { "last seen \(Int($0 / .seconds(1))) s ago" }
+                ?? "not seen since this agent started"
             let trouble = state.trouble.map {
                 "\nThis site takes no writes until you fix this (`wolfscale status` has the steps): \(site.named($0))"
             }

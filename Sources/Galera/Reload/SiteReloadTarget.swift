@@ -80,7 +80,7 @@ struct SiteReloadTarget {
             let own = seen.binlogState.position[domain]?.sequence ?? 0
             let start = seen.binlogStart?[domain]?.sequence ?? 0
             let last = logged[domain]?.sequence ?? 0
-            // Galera counts from 0 under a new UUID. If the GTIDs began anew too, they have not overtaken that count.
+            // Galera counts from 0 under a new UUID. If the GTIDs restarted too, they have not overtaken that count.
             let keptCounting = last == 0 || own > seen.lastCommitted
             if keptCounting, start <= last, last <= own { return .continuesLog }
             if own > start { result = .unrelated }

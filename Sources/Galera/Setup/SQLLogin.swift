@@ -19,7 +19,7 @@ package struct SQLLogin: Sendable {
         self.user = user
         self.password = password
         guard let sql = configuration.proxy.sqlTLS else { return }
-        let authorities = sql.authorities.map { Authorities.path($0) }
+        let authorities = sql.authorities.map { TrustedCAs.path($0) }
         var trust = TLSContext.Trust.anybody
         if let authorities { trust = .signed(by: authorities) }
         if sql.verifiesServer { trust = .signedForHost(by: authorities ?? .system()) }

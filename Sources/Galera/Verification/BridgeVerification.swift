@@ -159,7 +159,7 @@ final class BridgeVerification: VerificationBackend, BridgeComponent {
             await close(snapshot, other)
             throw error
         }
-        var walk = TableWalk(tables, rows: 1_000, limits: 500...200_000, target: Self.statementTarget)
+        var walk = TableRangeIterator(tables, rows: 1_000, limits: 500...200_000, target: Self.statementTarget)
         var (failures, renewAt) = (0, clock.now + Self.roundMax)
         while let table = walk.table, !Task.isCancelled {
             if clock.now >= renewAt {

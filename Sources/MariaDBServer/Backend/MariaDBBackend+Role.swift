@@ -80,7 +80,7 @@ extension MariaDBBackend: RoleExecutor {
         history.record("database.\(note.kind.rawValue)", note.text)
         switch note.kind {
         case .promoted:
-            story.leads()
+            timeline.recordPromotion()
             peers.sendReport()
             completePromotion()
         case .drainFailed: leadership.transferEnded(.notDrained(reason: note.reason))

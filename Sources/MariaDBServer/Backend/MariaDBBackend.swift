@@ -30,7 +30,7 @@ package final class MariaDBBackend: DatabaseBackend, DatabaseComponent {
     let copies: CopyServer
     let verification: ReplicaVerification
     let leadership: Leadership
-    let story: ClusterEventRecorder
+    let timeline: ClusterEventRecorder
     let flow: FlowControl
     /// Detects stalls of the data directory's disk; nil for an attached server.
     let disk: DiskStallMonitor?
@@ -44,7 +44,7 @@ package final class MariaDBBackend: DatabaseBackend, DatabaseComponent {
 
     package init(
         _ leadership: Leadership, relayServer: BinlogServer, flow: FlowControl,
-        story: ClusterEventRecorder, permits: RebuildPermits
+        timeline: ClusterEventRecorder, permits: RebuildPermits
     ) throws {
         environment = leadership.environment
         database = LocalDatabase(try LocalDatabase.configuredServer(environment), leadership: leadership)
@@ -52,7 +52,7 @@ package final class MariaDBBackend: DatabaseBackend, DatabaseComponent {
         transitions = RoleTransitions(driver, relayServer: relayServer)
         self.leadership = leadership
         self.flow = flow
-        self.story = story
+        self.timeline = timeline
         disk = database.server.binlog.map { [environment] in
             DiskStallMonitor(
                 directory: $0.directory, limit: environment.configuration.stallLimit, logger: environment.logger)
@@ -85,9 +85,9 @@ package final class MariaDBBackend: DatabaseBackend, DatabaseComponent {
         saveProgress()
         driver.health.assessDamage()
         checkLeadership()
-        story.checkMembers()
+        timeline.checkMembers()
         if let lsn = cluster.divergedAt {
-            handle(.logDiverged(reason: "the cluster went on without this node, from entry \(lsn) on"))
+            handle(.logDiverged(reason: "the cluster continued without this node, from entry \(lsn) on"))
         }
         if role.state == .replica, cluster.isSettled { records.flags.remove(.hasAbandonedWrites) }
         driver.inspector.inspectIfOutdated()

@@ -231,7 +231,7 @@ final class RoleTransitions: DriverComponent {
         // channel after it would skip that transaction.
         let local = try await readLog { log in try before.binlogState.gtids.first { try !log.contains($0) } }
         if let local { throw ServerControlError.wrongState("somebody wrote to it directly (transaction \(local))") }
-        database.relay.skipped.remote = RemoteTables(try await control.remoteTables())
+        database.relay.skipped.remote = FederatedTableTracker(try await control.remoteTables())
         let starts = try await control.follow(
             from: before, serverID: serverID, relayPort: relayPort,
             user: relayCredentials.user, password: relayCredentials.password)

@@ -43,7 +43,8 @@ package struct DataDirectoryInstaller {
     }
 
     static func fileFormatOptions(_ lines: [String]) -> [String] {
-        lines.map(OptionLine.init(_:)).filter { fileFormatOptions.contains(where: $0.name.hasPrefix) }.map(\.argument)
+        lines.map(OptionFileLine.init(_:)).filter { fileFormatOptions.contains(where: $0.name.hasPrefix) }.map(
+            \.argument)
     }
 
     /// Whether `zone` needs the time zone tables. `SYSTEM` and offsets such as `+01:00` do not.

@@ -9,7 +9,7 @@ package final class ErrorLog: Sendable {
     enum LoggedProblem: Equatable, Sendable {
         /// The server could not create its next binary log, and commits without one.
         case binlogClosed
-        case damage(Damage)
+        case damage(CorruptObject)
         /// The server could not load this `.frm` file. It also reports that for intact files, so it is no proof of
         /// damage.
         case unloadedDefinition(file: String)
@@ -92,18 +92,18 @@ package final class ErrorLog: Sendable {
         guard let file, !file.contains("#sql") else { return nil }
         if file.hasSuffix(".frm") { return .unloadedDefinition(file: String(file)) }
         let reason = message.firstRange(of: ". Please").map { message[..<$0.lowerBound] } ?? message
-        return .damage(Damage(file: String(file), reason: String(reason.prefix(200))))
+        return .damage(CorruptObject(file: String(file), reason: String(reason.prefix(200))))
     }
 }
 
 /// A table, or a file of the server, that cannot be read.
-package struct Damage: Equatable, Sendable {
+package struct CorruptObject: Equatable, Sendable {
     /// `schema.table`, or the name of a file that belongs to no table.
     var object: String
     var reason: String
 }
 
-extension Damage {
+extension CorruptObject {
     /// Derives the damaged object's name from a path such as `./shop/orders#P#p1.ibd`.
     init(file: String, reason: String) {
         let names = file.split(separator: "/").filter { $0 != "." }.suffix(2).map {
@@ -114,7 +114,7 @@ extension Damage {
 }
 
 /// The damage that a database has shown, and whether a copy of another member's would repair it.
-struct DamageList: Sendable {
+struct CorruptObjectList: Sendable {
     private var found: [String: (reason: String, seenAt: Date)] = [:]
     /// Objects for whose damage the database was replaced, and when that damage was last seen.
     private(set) var replacedFor: [String: Date]
@@ -129,12 +129,12 @@ struct DamageList: Sendable {
 
     init(replacedFor: [String: Date] = [:]) { self.replacedFor = replacedFor }
 
-    var all: [Damage] {
-        found.sorted { $0.key < $1.key }.map { Damage(object: $0.key, reason: $0.value.reason) }
+    var all: [CorruptObject] {
+        found.sorted { $0.key < $1.key }.map { CorruptObject(object: $0.key, reason: $0.value.reason) }
     }
 
     /// Records `damage`, and returns whether its object is newly listed.
-    mutating func add(_ damage: Damage, at now: Date) -> Bool {
+    mutating func add(_ damage: CorruptObject, at now: Date) -> Bool {
         let known = found[damage.object]
         guard known != nil || found.count < Self.objectsMax else { return false }
         found[damage.object] = (known?.reason ?? damage.reason, now)
@@ -155,7 +155,7 @@ struct DamageList: Sendable {
     /// Finds an object that is damaged here and intact on a donor which has no additional damage.
     ///
     /// - Parameter donors: For each other member whose database works, the objects that are damaged there.
-    func repairable(from donors: [Set<String>]) -> Damage? {
+    func repairable(from donors: [Set<String>]) -> CorruptObject? {
         let better = donors.filter { $0.isSubset(of: found.keys) }
         return all.first { damage in
             replacedFor[damage.object] == nil && better.contains { !$0.contains(damage.object) }

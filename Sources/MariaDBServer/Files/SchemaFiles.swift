@@ -40,23 +40,23 @@ package final class SchemaFiles: Sendable {
     }
 
     /// The files that a power cut has emptied. The server must not be running DDL statements. Blocks.
-    func findDamage() throws -> [Damage] {
+    func findDamage() throws -> [CorruptObject] {
         try schemas().flatMap { schema in
             let files = unsyncedFiles(in: "\(dataDirectory)/\(schema)").filter(Self.isDefinition)
             return files.filter(Self.isBlank).map { path in
                 let file = String(path.dropFirst(dataDirectory.count + 1))
-                return Damage(file: file, reason: "the file \(file) is empty, as after a power cut")
+                return CorruptObject(file: file, reason: "the file \(file) is empty, as after a power cut")
             }
         }
     }
 
     /// Reports a `.frm` file that does not begin like a table or view definition. The daily verification finds damage
     /// further in. Blocks.
-    func damage(ofDefinition file: String) -> Damage? {
+    func damage(ofDefinition file: String) -> CorruptObject? {
         guard let bytes = FileManager.default.contents(atPath: "\(dataDirectory)/\(file)"),
             !bytes.starts(with: [0xFE, 0x01]), !bytes.starts(with: "TYPE=".utf8)
         else { return nil }
-        return Damage(file: file, reason: "the file \(file) holds no table definition")
+        return CorruptObject(file: file, reason: "the file \(file) holds no table definition")
     }
 
     /// A file that shows a change of partitions or of a database, or a TRUNCATE TABLE, after `time`. Blocks.

@@ -16,9 +16,9 @@ final class DatabaseHealth: DatabaseComponent {
     var database: LocalDatabase { inspector.database }
     /// Replaced databases that may hold unlogged writes, as of the last start of the server.
     private(set) var keptDatabases: [String] = []
-    private(set) var damages: DamageList
+    private(set) var damages: CorruptObjectList
     /// Damage that a rebuild would repair, because another member has the object intact.
-    private(set) var repairableDamage: Damage?
+    private(set) var repairableDamage: CorruptObject?
     private var channelFailures = ReplicaChannelFailures()
     /// The damage that kept the server from starting at the last attempt.
     var startFailure: String?
@@ -33,7 +33,7 @@ final class DatabaseHealth: DatabaseComponent {
 
     init(_ inspector: GTIDHistoryInspector) {
         self.inspector = inspector
-        damages = DamageList(replacedFor: inspector.records.replacedForDamage)
+        damages = CorruptObjectList(replacedFor: inspector.records.replacedForDamage)
     }
 
     /// Why the database needs a rebuild: its files are damaged, or its applier keeps failing at the same transaction.
@@ -163,7 +163,7 @@ final class DatabaseHealth: DatabaseComponent {
         keptDatabases = kept
     }
 
-    func found(_ damage: Damage) {
+    func found(_ damage: CorruptObject) {
         guard damages.add(damage, at: clock.date) else { return }
         logger.error("\(damage.object) is damaged on this host: \(damage.reason)")
         records.replacedForDamage = damages.replacedFor

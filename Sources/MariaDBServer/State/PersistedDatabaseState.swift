@@ -40,7 +40,7 @@ package final class PersistedDatabaseState: NodeComponent {
         didSet { if ddlCheckpoint != nil || oldValue != nil { saveState(ddlCheckpoint, as: Self.ddlCheckpointKey) } }
     }
 
-    /// The damaged objects that have already caused a rebuild. Persists ``DamageList/replacedFor``.
+    /// The damaged objects that have already caused a rebuild. Persists ``CorruptObjectList/replacedFor``.
     var replacedForDamage: [String: Date] = [:] { didSet { saveState(replacedForDamage, as: Self.damageKey) } }
 
     /// The LSN at which the cluster last accepted a database of doubtful integrity, which may have differed from the

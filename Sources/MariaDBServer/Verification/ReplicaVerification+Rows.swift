@@ -24,7 +24,9 @@ extension ReplicaVerification {
                 try ComparedTable.find(in: range, session)
             }
             found = found || !tables.tables.isEmpty || !tables.unreadable.isEmpty
-            for (table, reason) in tables.unreadable { driver.health.found(Damage(object: table, reason: reason)) }
+            for (table, reason) in tables.unreadable {
+                driver.health.found(CorruptObject(object: table, reason: reason))
+            }
             try await compare(verifier.comparableTables(in: tables, except: differing), &batch, checks)
         }
         try await collect(&batch, checks)
@@ -151,7 +153,8 @@ extension ReplicaVerification {
         _ table: ComparedTable, after start: [String]?, rows first: Int, _ batch: inout ChecksumBatch,
         _ checks: ReplicatedChecksums
     ) async throws {
-        var walk = TableWalk([table], after: start, rows: first, limits: 100...100_000, target: Self.statementTarget)
+        var walk = TableRangeIterator(
+            [table], after: start, rows: first, limits: 100...100_000, target: Self.statementTarget)
         while walk.table != nil {
             try Task.checkCancellation()
             let begin = clock.now
@@ -163,7 +166,7 @@ extension ReplicaVerification {
                 }
             } catch {
                 if error.isDamage {
-                    return driver.health.found(Damage(object: table.description, reason: error.message))
+                    return driver.health.found(CorruptObject(object: table.description, reason: error.message))
                 }
                 guard Self.isAboutOneTable(error) else { throw error }
                 if Self.definitionChanged.contains(error.errno) { return skip(changed: table) }

@@ -37,13 +37,16 @@ package enum ServerProgram {
     package static func optionNames(of server: String) -> Set<String> {
         let lines = standardOutput(of: server, ["--no-defaults", "--verbose", "--help"])?.split(separator: "\n") ?? []
         return Set(
-            lines.compactMap { $0.prefixMatch(of: /\s{2}(?:-., )?--([\w-]+)/).map { OptionLine(String($0.1)).name } })
+            lines.compactMap {
+                $0.prefixMatch(of: /\s{2}(?:-., )?--([\w-]+)/).map { OptionFileLine(String($0.1)).name }
+            })
     }
 
     /// mariadbd's error message for the first option that it rejects. It only parses the options, and does not start.
     package static func refusal(of options: [String], by server: String) -> String? {
         let arguments =
-            ["--no-defaults"] + options.filter { !$0.isEmpty && !$0.hasPrefix("#") }.map { OptionLine($0).argument } + [
+            ["--no-defaults"] + options.filter { !$0.isEmpty && !$0.hasPrefix("#") }.map { OptionFileLine($0).argument }
+            + [
                 "--verbose", "--help",
             ]
         guard !options.isEmpty,

@@ -44,7 +44,7 @@ package final class StateStore: Sendable {
                 try DurableFile.move(path + suffix, to: path + ".damaged" + suffix)
             }
             logger.error(
-                "the agent's state is damaged, and begins anew. No write is lost, but this member forgets its event history and which members were removed",
+                "the agent's state is damaged, and was reset. No write is lost, but this member forgets its event history and which members were removed",
                 metadata: ["moved_to": "\(path).damaged", "error": "\(error)"])
             return try open(in: directory)
         }

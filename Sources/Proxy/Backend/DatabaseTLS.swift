@@ -39,7 +39,7 @@ public final class DatabaseTLS: Sendable {
             switch trust {
             case .anybody: .anybody
             case .authority(let file): .signed(by: .path(file))
-            case .name(let file): .signedForHost(by: file.map(Authorities.path) ?? .system())
+            case .name(let file): .signedForHost(by: file.map(TrustedCAs.path) ?? .system())
             }
         do { return try TLSContext(nil, trusting: accepted, from: .v12) } catch {
             throw .tls("the proxy can't load the CA certificates for databases: \(error); check proxy.database_tls_ca")

@@ -12,7 +12,7 @@ package final class ClusterEventRecorder: NodeComponent {
     private nonisolated static let key = "story"
 
     package let environment: NodeEnvironment
-    private var story = ClusterTimeline()
+    private var timeline = ClusterTimeline()
     /// The last primary, when it was last seen writable, and why it stopped. A silent member counts as lost.
     private var lastPrimary: (number: NodeNumber, until: ClusterCore.Instant, end: ClusterTimeline.LeaderChangeCause)?
 
@@ -26,7 +26,7 @@ package final class ClusterEventRecorder: NodeComponent {
         self.environment = environment
         changedAt = environment.clock.now
         do {
-            story = try history.store.load(ClusterTimeline.self, Self.key) ?? ClusterTimeline()
+            timeline = try history.store.load(ClusterTimeline.self, Self.key) ?? ClusterTimeline()
         } catch { logger.warning("cannot read the cluster's timeline", metadata: ["error": "\(error)"]) }
     }
 
@@ -69,7 +69,7 @@ package final class ClusterEventRecorder: NodeComponent {
                     reason: peers.linkState(of: member.number)?.lastFailure)
             }
         }
-        record(story.observe(contacts, nowMs: nowMs))
+        record(timeline.observe(contacts, nowMs: nowMs))
         for member in cluster.membership.members {
             guard let report = cluster.report(of: member.number) else { continue }
             let since = troubledSince[member.number] ?? now
@@ -81,7 +81,7 @@ package final class ClusterEventRecorder: NodeComponent {
             if isStarting, now.duration(since: since) < .seconds(30) { continue }
             let trouble = report.condition.map { (String($0.reason.prefix(300)), now.duration(since: since)) }
             let isSevere = [.diverged, .rebuilding].contains(report.database)
-            record(story.observe(member.id, trouble: trouble, isSevere: isSevere, nowMs: nowMs))
+            record(timeline.observe(member.id, trouble: trouble, isSevere: isSevere, nowMs: nowMs))
         }
     }
 
@@ -89,17 +89,17 @@ package final class ClusterEventRecorder: NodeComponent {
     /// second in ten.
     package func fill(_ report: inout PeerReport) {
         guard clock.now.duration(since: changedAt).components.seconds % 10 == 0 else { return }
-        report.story = story.lines.filter { !$0.kind.concernsHealth }
-        report.troubles = story.lines.filter(\.kind.concernsHealth)
+        report.story = timeline.lines.filter { !$0.kind.concernsHealth }
+        report.troubles = timeline.lines.filter(\.kind.concernsHealth)
     }
 
-    package func merge(_ lines: [ClusterTimeline.TimelineEntry]) { record(story.add(lines)) }
+    package func merge(_ lines: [ClusterTimeline.TimelineEntry]) { record(timeline.add(lines)) }
 
     /// Records that this member's database has become the primary.
-    package func leads() {
+    package func recordPromotion() {
         let now = clock.now
         record(
-            story.recordLeader(
+            timeline.recordLeader(
                 identity.nodeID, after: lastPrimary.flatMap { cluster.membership[$0.number]?.id },
                 cluster.term.era > lastPrimaryEra ? .lostSite : lastPrimary?.end ?? .lostMember,
                 waited: lastPrimary.map { now.duration(since: $0.until) }, nowMs: nowMs))
@@ -118,7 +118,7 @@ package final class ClusterEventRecorder: NodeComponent {
             }
             history.record("cluster", line.text, at: Date(timeIntervalSince1970: Double(line.atMs) / 1_000))
         }
-        history.later { [story] in try $0.save(story, as: Self.key, durably: false) }
+        history.later { [timeline] in try $0.save(timeline, as: Self.key, durably: false) }
     }
 }
 
@@ -140,7 +140,7 @@ struct MemberChangeDetector {
         }
         // Orphans in a member's first report are not a new event.
         if agent != nil, let file = report.orphans, file != orphans {
-            news.append((.orphans, "\(id) had transactions that the cluster has not. Look at them there: \(file)"))
+            news.append((.orphans, "\(id) had transactions that the cluster lacks. Review them there: \(file)"))
         }
         orphans = report.orphans
         compare("WolfScale", &agent, report.software?.agent)

@@ -25,7 +25,7 @@ package final class ClusterView: @NodeLoop RaftState {
     package internal(set) var reports: [NodeNumber: ReceivedReport] = [:]
     /// When each member last reported. Unlike the report, this is kept when the member's agent exits.
     package internal(set) var lastHeard: [NodeNumber: ClusterCore.Instant] = [:]
-    package internal(set) var pause = Pause()
+    package internal(set) var pause = RepairPause()
     /// Whether an administrator has paused automatic repairs.
     package var isPaused: Bool { pause.isActive(at: clock.date) }
     /// Whether this agent is shutting down.

@@ -32,7 +32,7 @@ package final class PeerMessenger {
         self.history = history
         self.logger = logger
         client = MemberClient(network: transport, logger: logger)
-        do { cluster.pause = try history.store.load(Pause.self, Self.pauseKey) ?? Pause() } catch {
+        do { cluster.pause = try history.store.load(RepairPause.self, Self.pauseKey) ?? RepairPause() } catch {
             logger.warning("cannot read whether repairs are paused", metadata: ["error": "\(error)"])
         }
     }
@@ -123,12 +123,12 @@ package final class PeerMessenger {
     /// Pauses automatic repairs in the whole cluster. Zero seconds resumes them.
     package func setPause(seconds: Int) -> PauseResult {
         let now = Int64(cluster.clock.date.timeIntervalSince1970 * 1_000)
-        merge(Pause(saidAtMs: max(now, cluster.pause.saidAtMs + 1), untilMs: now + Int64(seconds) * 1_000))
+        merge(RepairPause(saidAtMs: max(now, cluster.pause.saidAtMs + 1), untilMs: now + Int64(seconds) * 1_000))
         sendReport()
         return PauseResult(pausedUntil: cluster.isPaused ? cluster.pause.until : nil)
     }
 
-    private func merge(_ pause: Pause) {
+    private func merge(_ pause: RepairPause) {
         guard pause.saidAtMs > cluster.pause.saidAtMs else { return }
         cluster.pause = pause
         cluster.publish(.pauseChanged)

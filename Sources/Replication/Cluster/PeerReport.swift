@@ -59,7 +59,7 @@ package struct PeerReport: Codable, Sendable {
     package var copiedAt: String?
     /// Why the sender is unhealthy; nil if it is not.
     package var condition: MemberCondition?
-    package var pause: Pause?
+    package var pause: RepairPause?
     /// The plugin libraries that the sender's database has loaded.
     package var plugins: [String]?
     /// Sent by the leader: the disabled scheduled events, as `schema.name`.
@@ -136,7 +136,7 @@ package struct ReceivedReport: Sendable {
 
 /// Cluster-wide maintenance mode: agents report what they would repair, and leave it. Fencing and the quorum stay in
 /// force. Members spread the setting in their reports, and the newest one wins.
-package struct Pause: Codable, Equatable, Sendable {
+package struct RepairPause: Codable, Equatable, Sendable {
     /// When the administrator paused or resumed, in milliseconds since 1970.
     var saidAtMs: Int64 = 0
     /// When the pause expires, in milliseconds since 1970.

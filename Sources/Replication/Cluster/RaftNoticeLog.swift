@@ -23,7 +23,7 @@ package final class RaftNoticeLog: NodeComponent {
             logger.notice("\(text)", metadata: ["term": "\(term)"])
             if to == .leader || from == .leader || to == .candidate { history.record("role", text) }
             if case .quorumLost = reason {
-                history.record("resigned", "no majority answers, so this host leads no more")
+                history.record("resigned", "no majority answers, so this host is no longer the leader")
             }
         case .leaderChanged(let leader, let term):
             if leader != nil { leaderChanges += 1 }
@@ -87,7 +87,7 @@ extension RaftRole {
 extension RoleChangeReason {
     fileprivate func text(_ name: (NodeNumber) -> String) -> String {
         switch self {
-        case .electionTimeout: "no leader was heard of"
+        case .electionTimeout: "no heartbeat arrived from a leader"
         case .forced: "it was told to"
         case .transferred: "the leader handed over"
         case .majority: "a majority agreed"
@@ -102,7 +102,7 @@ extension RoleChangeReason {
         case .siteLost: "the primary site is lost, and the witness agrees"
         case .siteCutOff: "neither the witness nor the other site answers, so that site may take over"
         case .forcedMembership: "an administrator changed the members by force"
-        case .provisioned: "its log begins anew"
+        case .provisioned: "its log was restarted"
         }
     }
 }

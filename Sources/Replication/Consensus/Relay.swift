@@ -86,7 +86,7 @@ package final class SkippedTables {
     /// MEMORY tables that a restart has emptied. Their row events would stop replication, and a rebuild would not help,
     /// so they are skipped until the table is truncated or redefined.
     private var emptied: Set<TableName> = []
-    package var remote = RemoteTables()
+    package var remote = FederatedTableTracker()
 
     /// Starts skipping an emptied MEMORY table. Returns false if it was skipped already.
     package func insert(emptied table: TableName) -> Bool { emptied.insert(table).inserted }

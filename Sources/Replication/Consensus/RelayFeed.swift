@@ -38,7 +38,7 @@ final class RelayFeed {
     private var committed: LSN = .zero
     private var busy = false
     /// The fragmented transaction that begins at `next`, as far as it is known.
-    private var run: FragmentRun?
+    private var run: FragmentedTransactionScan?
     /// The last transaction of each domain that was sent, in part or whole.
     private(set) var sent = GTIDPosition()
     private(set) var sentEntries: UInt64 = 0
@@ -108,7 +108,7 @@ final class RelayFeed {
     }
 
     /// Reads the headers of what was committed since the last scan.
-    private func scan(_ run: FragmentRun) {
+    private func scan(_ run: FragmentedTransactionScan) {
         guard run.scanned < committed else { return }
         let (log, through) = (log, committed)
         offLoop({
@@ -206,7 +206,7 @@ final class RelayFeed {
 
     /// Whether the fragmented transaction that starts with `batch` is known to be complete or abandoned.
     private func knowsFate(of batch: Batch) -> Bool {
-        if run?.first != batch.first { run = FragmentRun(first: batch.first) }
+        if run?.first != batch.first { run = FragmentedTransactionScan(first: batch.first) }
         guard let run, !run.isDecided else { return true }
         scan(run)
         return false
@@ -230,7 +230,7 @@ final class RelayFeed {
 }
 
 /// The fragments of one large transaction in the log, found by their batch headers.
-struct FragmentRun {
+struct FragmentedTransactionScan {
     let first: LSN
     /// The last entry whose header has been scanned.
     private(set) var scanned: LSN
@@ -262,7 +262,6 @@ struct FragmentRun {
         }
     }
 }
-
 
 /// Lets long work on the node's loop continue only after the loop has polled its sockets.
 ///

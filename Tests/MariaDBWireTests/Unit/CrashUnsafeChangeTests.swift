@@ -28,7 +28,7 @@ import Testing
     func accounts(statement: String) { #expect(definition(statement) == .account) }
 
     @Test func remoteTablesFollowTheDDL() {
-        var remote = RemoteTables()
+        var remote = FederatedTableTracker()
         func run(_ text: String) -> (truncates: Bool, names: [String]) {
             let truncates = remote.update(
                 with: Make.concatenated([Make.gtid("0-1-7", flags: [.ddl, .standalone]), query(text)]))

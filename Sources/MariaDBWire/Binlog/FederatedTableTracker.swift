@@ -3,7 +3,7 @@ import NIOCore
 
 /// The tables whose engine stores rows on another server: FEDERATED and Spider. The leader has sent each write there
 /// already, so a follower must not apply it. The set follows the DDL statements of the log.
-public struct RemoteTables: Sendable {
+public struct FederatedTableTracker: Sendable {
     public private(set) var names: Set<TableName>
 
     private static let engines: Set<String> = ["federated", "federatedx", "spider"]

@@ -1,6 +1,6 @@
 /// An optional property that encodes nil as JSON `null` instead of omitting the key. A missing key decodes as nil.
 @propertyWrapper
-public struct OrNull<Value: Sendable & Hashable & Codable>: Sendable, Hashable, Codable {
+public struct ExplicitJSONNull<Value: Sendable & Hashable & Codable>: Sendable, Hashable, Codable {
     public var wrappedValue: Value?
 
     public init(wrappedValue: Value?) { self.wrappedValue = wrappedValue }
@@ -12,7 +12,7 @@ public struct OrNull<Value: Sendable & Hashable & Codable>: Sendable, Hashable, 
 
 extension KeyedDecodingContainer {
     /// Synthesised decoders pick this overload, so that a missing key decodes as nil instead of throwing.
-    public func decode<Value>(_ type: OrNull<Value>.Type, forKey key: Key) throws -> OrNull<Value> {
-        try decodeIfPresent(type, forKey: key) ?? OrNull(wrappedValue: nil)
+    public func decode<Value>(_ type: ExplicitJSONNull<Value>.Type, forKey key: Key) throws -> ExplicitJSONNull<Value> {
+        try decodeIfPresent(type, forKey: key) ?? ExplicitJSONNull(wrappedValue: nil)
     }
 }

@@ -1,7 +1,7 @@
 import Foundation
 
 /// One line of a MariaDB option file: `name`, or `name = value` with optional quotes.
-package struct OptionLine: Sendable, Equatable, CustomStringConvertible {
+package struct OptionFileLine: Sendable, Equatable, CustomStringConvertible {
     /// The option's name, normalised: with underscores, and without the prefix `loose_`.
     package var name: String
     package var value: String?
