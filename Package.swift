@@ -132,8 +132,8 @@ let package = Package(
         .target(
             name: "Orphans",
             dependencies: [
-                "APIModel", "ClusterCore", "Cryptography", "MariaDBClient", "MariaDBWire", "Platform", "ReplicatedLog",
-                "Replication",
+                "APIModel", "ClusterCore", "Cryptography", "DataTransfer", "MariaDBClient", "MariaDBWire", "Platform",
+                "ReplicatedLog", "Replication",
             ], swiftSettings: strict),
         .target(
             name: "Verification", dependencies: ["APIModel", "DataTransfer", "Jobs", "MariaDBClient", "Platform"],
@@ -185,8 +185,8 @@ let package = Package(
         .target(
             name: "StandaloneProxy",
             dependencies: [
-                "API", "APIModel", "AccessControl", "ClusterCore", "Config", "Platform", "Probes", "Proxy", "WANLink",
-                .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
+                "API", "APIModel", "AccessControl", "ClusterCore", "Config", "MariaDBClient", "Platform", "Probes",
+                "Proxy", "WANLink", .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
                 .product(name: "NIOHTTP1", package: "swift-nio"),
             ], swiftSettings: strict),
 
@@ -194,10 +194,10 @@ let package = Package(
         .target(
             name: "Agent",
             dependencies: [
-                "API", "APIModel", "AccessControl", "Backups", "Channels", "ClusterCore", "Config", "Cryptography",
-                "Galera", "Importer", "Jobs", "MariaDBClient", "MariaDBServer", "MariaDBWire", "Orphans", "Platform",
-                "Probes", "Proxy", "Reconciler", "ReplicatedLog", "Replication", "StandaloneProxy", "TLS",
-                "Verification", "WANLink", .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
+                "API", "APIModel", "AccessControl", "Backups", "Channels", "ClusterCore", "Config", "Galera",
+                "Importer", "Jobs", "MariaDBClient", "MariaDBServer", "MariaDBWire", "Orphans", "Platform", "Probes",
+                "Proxy", "Reconciler", "ReplicatedLog", "Replication", "StandaloneProxy", "Verification", "WANLink",
+                .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
                 .product(name: "UnixSignals", package: "swift-service-lifecycle"),
                 .product(name: "NIOHTTP1", package: "swift-nio"),
             ],
@@ -335,7 +335,10 @@ let package = Package(
             swiftSettings: strict),
         .testTarget(
             name: "AccessControlTests",
-            dependencies: ["API", "AccessControl", "ClusterCore", "Config", "Platform", "WANLink"],
+            dependencies: [
+                "API", "AccessControl", "ClusterCore", "Config", "LabSupport", "MariaDBClient", "Platform", "Proxy",
+                "WANLink",
+            ],
             swiftSettings: strict),
         .testTarget(
             name: "StandaloneProxyTests",
@@ -345,8 +348,8 @@ let package = Package(
             name: "AgentTests",
             dependencies: [
                 "API", "APIModel", "AccessControl", "Agent", "Backups", "ClusterCore", "Config", "Cryptography",
-                "DataTransfer", "Importer", "LabSupport", "MariaDBClient", "MariaDBServer", "MariaDBWire", "Orphans",
-                "Platform", "Probes", "Proxy", "ReplicatedLog", "Replication", "WANLink",
+                "DataTransfer", "Importer", "LabSupport", "MariaDBServer", "MariaDBWire", "Orphans", "Platform",
+                "Probes", "ReplicatedLog", "Replication", "WANLink",
             ], swiftSettings: strict),
         .testTarget(
             name: "CLITests",

@@ -1,5 +1,3 @@
-import ClusterCore
-
 /// The status of a bridge between Galera clusters, in `GET /status`.
 public struct BridgeStatus: Sendable, Hashable, Codable {
     /// The bridge's sites, this node's own first.

@@ -1,5 +1,4 @@
 import APIModel
-import ClusterCore
 import MariaDBClient
 import MariaDBWire
 import NIOCore

@@ -1,10 +1,8 @@
 import APIModel
 import ClusterCore
-import Config
 import Foundation
 import Jobs
 import Logging
-import MariaDBClient
 import NIOPosix
 import Orphans
 import Platform

@@ -1,4 +1,3 @@
-import APIModel
 import ClusterCore
 import Jobs
 import Logging

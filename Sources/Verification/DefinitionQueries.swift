@@ -1,5 +1,4 @@
 import DataTransfer
-import MariaDBClient
 
 /// The SQL that reads the name and text of each definition in a ``DefinitionScope``.
 ///

@@ -3,7 +3,6 @@ import Foundation
 import Glibc
 import HTTPTypes
 import Hummingbird
-import Logging
 import NIOCore
 import Synchronization
 

@@ -1,6 +1,5 @@
 import APIModel
 import ClusterCore
-import MariaDBClient
 import Statements
 
 /// Routes a query to the local database or to the leader, and starts it if it runs locally.

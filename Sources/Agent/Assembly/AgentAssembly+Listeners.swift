@@ -9,7 +9,6 @@ import MariaDBServer
 import NIOCore
 import NIOPosix
 import Platform
-import Probes
 import Proxy
 import Reconciler
 import ReplicatedLog

@@ -1,4 +1,3 @@
-import API
 import AccessControl
 import ClusterCore
 import Config
@@ -9,12 +8,10 @@ import MariaDBWire
 import NIOCore
 import NIOPosix
 import Platform
-import Proxy
 import Reconciler
 import ReplicatedLog
 import Replication
 import ServiceLifecycle
-import TLS
 import WANLink
 
 /// Puts an agent together: its links and its log, then the node, then the proxy and the HTTP API, which talk to the node.

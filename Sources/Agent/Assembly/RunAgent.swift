@@ -1,12 +1,8 @@
 import AccessControl
-import ClusterCore
 import Config
 import Foundation
 import Logging
-import MariaDBClient
-import MariaDBWire
 import NIOCore
-import NIOPosix
 import Platform
 import ReplicatedLog
 import ServiceLifecycle

@@ -1,17 +1,14 @@
 import API
 import AccessControl
-import ClusterCore
 import Config
 import Jobs
 import Logging
-import MariaDBClient
 import NIOCore
 import NIOPosix
 import Platform
 import Proxy
 import ServiceLifecycle
 import StandaloneProxy
-import Synchronization
 import UnixSignals
 import WANLink
 

@@ -3,7 +3,6 @@ import Config
 import MariaDBClient
 import MariaDBServer
 import Platform
-import Probes
 import ReplicatedLog
 import WANLink
 

@@ -1,13 +1,11 @@
-import AccessControl
 import API
 import APIModel
+import AccessControl
 import ClusterCore
 import Config
 import Foundation
 import MariaDBClient
 import Platform
-import Probes
-import Proxy
 import Reconciler
 import ReplicatedLog
 import Replication

@@ -14,7 +14,6 @@ import Reconciler
 import ReplicatedLog
 import Replication
 import Verification
-import WANLink
 
 /// Runs the HTTP API's administrative commands.
 @NodeLoop

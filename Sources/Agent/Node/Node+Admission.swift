@@ -1,5 +1,5 @@
-import AccessControl
 import APIModel
+import AccessControl
 import ClusterCore
 import Config
 import MariaDBServer

@@ -5,10 +5,8 @@ import ClusterCore
 import Config
 import Foundation
 import Importer
-import Logging
 import Orphans
 import Platform
-import Probes
 import Reconciler
 import ReplicatedLog
 import Replication

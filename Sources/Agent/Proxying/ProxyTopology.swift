@@ -1,9 +1,7 @@
 import ClusterCore
 import Config
-import Galera
 import NIOCore
 import Platform
-import Probes
 import Proxy
 import Reconciler
 import ReplicatedLog

@@ -2,7 +2,6 @@ import ClusterCore
 import Config
 import DataTransfer
 import Foundation
-import Logging
 import MariaDBClient
 import Platform
 

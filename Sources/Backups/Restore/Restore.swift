@@ -1,6 +1,5 @@
 import ClusterCore
 import Config
-import DataTransfer
 import Foundation
 import Logging
 import MariaDBServer

@@ -1,4 +1,3 @@
-import ClusterCore
 import Config
 import Foundation
 import Logging

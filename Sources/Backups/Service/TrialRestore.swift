@@ -1,5 +1,4 @@
 import Config
-import DataTransfer
 import Foundation
 import Jobs
 import Logging

@@ -1,4 +1,3 @@
-import ClusterCore
 import Config
 import Cryptography
 import Foundation

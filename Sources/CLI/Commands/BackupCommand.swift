@@ -3,7 +3,6 @@ import ArgumentParser
 import Backups
 import Config
 import Foundation
-import Logging
 import Platform
 
 struct BackupCommand: AsyncParsableCommand {

@@ -2,7 +2,6 @@ import Agent
 import ArgumentParser
 import Config
 import Foundation
-import Logging
 import WANLink
 
 struct StartCommand: AsyncParsableCommand {

@@ -4,7 +4,6 @@ import Backups
 import ClusterCore
 import Config
 import Foundation
-import Logging
 import MariaDBClient
 import MariaDBWire
 import Platform

@@ -1,6 +1,5 @@
 import Foundation
 import Glibc
-import Platform
 import Synchronization
 
 /// Runs blocking work on a new thread, for a caller that blocks too.

@@ -1,6 +1,5 @@
 import APIModel
 import ClusterCore
-import Config
 import Foundation
 import Logging
 import MariaDBWire

@@ -2,7 +2,6 @@ import ClusterCore
 import Jobs
 import Logging
 import MariaDBWire
-import NIOPosix
 import Platform
 import Probes
 import Reconciler

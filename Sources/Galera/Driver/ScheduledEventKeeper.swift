@@ -3,7 +3,6 @@ import Jobs
 import Logging
 import MariaDBClient
 import Platform
-import Probes
 import Reconciler
 import Replication
 

@@ -1,4 +1,3 @@
-import ClusterCore
 import Config
 import DataTransfer
 import Logging

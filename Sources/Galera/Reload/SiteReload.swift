@@ -12,7 +12,6 @@ import Probes
 import Reconciler
 import ReplicatedLog
 import Replication
-import WANLink
 
 /// Replaces this site's data with the primary site's, over the agents' link and using only SQL.
 ///

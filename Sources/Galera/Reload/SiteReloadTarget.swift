@@ -1,10 +1,8 @@
 import ClusterCore
-import Config
 import Logging
 import MariaDBClient
 import Platform
 import Probes
-import ReplicatedLog
 import Replication
 
 /// The Galera cluster that a reload writes to: its current identity, and the steps that must reach all its nodes.

@@ -1,8 +1,5 @@
-import ClusterCore
 import Config
-import Logging
 import MariaDBClient
-import MariaDBWire
 import Platform
 import TLS
 import WANLink

@@ -3,8 +3,6 @@ import Config
 import Foundation
 import MariaDBClient
 import Platform
-import Probes
-import WANLink
 
 /// Prepares a running Galera cluster for a bridge, as far as that needs no restart. It is safe to repeat.
 ///

@@ -3,12 +3,10 @@ import ClusterCore
 import MariaDBClient
 import MariaDBWire
 import NIOCore
-import NIOPosix
 import Orphans
 import Probes
 import Reconciler
 import ReplicatedLog
-import Replication
 
 /// Shows an administrator the row at which the applier stopped. The result holds row data: never log it.
 extension BridgeChannel {

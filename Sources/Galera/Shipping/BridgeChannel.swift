@@ -3,7 +3,6 @@ import Config
 import Logging
 import MariaDBClient
 import MariaDBWire
-import NIOPosix
 import Platform
 import Probes
 import Reconciler

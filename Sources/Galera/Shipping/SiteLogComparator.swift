@@ -1,5 +1,4 @@
 import ClusterCore
-import NIOPosix
 import Platform
 import Probes
 import Reconciler

@@ -3,7 +3,6 @@ import Logging
 import Platform
 import Probes
 import Replication
-import WANLink
 
 /// What an agent has learned about its site, and keeps across restarts.
 struct PersistedSiteState: Codable, Sendable, Equatable {

@@ -1,6 +1,5 @@
 import ClusterCore
 import Jobs
-import Logging
 import Platform
 import Replication
 

@@ -3,7 +3,6 @@ import Foundation
 import Jobs
 import Logging
 import MariaDBClient
-import MariaDBWire
 import NIOPosix
 import Platform
 import Probes

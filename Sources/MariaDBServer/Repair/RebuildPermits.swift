@@ -2,13 +2,11 @@ import APIModel
 import ClusterCore
 import Config
 import DataTransfer
-import Logging
 import NIOCore
 import Platform
 import Probes
 import ReplicatedLog
 import Replication
-import WANLink
 
 /// The leader's side of rebuilds: it forwards requests to members, and decides which member may start.
 @NodeLoop

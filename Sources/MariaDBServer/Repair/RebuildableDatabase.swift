@@ -1,6 +1,5 @@
 import ClusterCore
 import Platform
-import Replication
 
 /// The local database as ``Rebuild`` sees it.
 @NodeLoop

@@ -1,7 +1,6 @@
 import ClusterCore
 import MariaDBClient
 import Probes
-import Reconciler
 
 /// Sets up the replica channel, through which the server applies the log, and resets the replica's position.
 extension DatabaseControl {

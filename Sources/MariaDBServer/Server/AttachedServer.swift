@@ -1,13 +1,11 @@
 import ClusterCore
 import Config
-import DataTransfer
 import Foundation
 import Logging
 import MariaDBClient
 import NIOPosix
 import Platform
 import Probes
-import Replication
 
 /// A server that the administrator runs (`database.managed = false`). The agent fences and starts it with the
 /// configured `/bin/sh` commands, and checks its settings before using it.

@@ -1,5 +1,3 @@
-import ClusterCore
-import DataTransfer
 import MariaDBClient
 import NIOPosix
 

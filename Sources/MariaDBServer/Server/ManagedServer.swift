@@ -1,12 +1,10 @@
 import ClusterCore
 import Config
-import DataTransfer
 import Foundation
 import Logging
 import MariaDBClient
 import NIOPosix
 import Platform
-import Probes
 
 /// The mariadbd that the agent runs itself (`database.managed = true`): installed on first start, started as SLAVE,
 /// adopted again by pid file, killed when it must be fenced.

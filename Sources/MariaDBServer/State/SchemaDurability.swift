@@ -1,7 +1,6 @@
 import ClusterCore
 import Foundation
 import Jobs
-import Logging
 import MariaDBClient
 import NIOPosix
 import Platform

@@ -1,7 +1,6 @@
 import ClusterCore
 import DataTransfer
 import Foundation
-import Logging
 import MariaDBClient
 import Platform
 import ReplicatedLog

@@ -1,4 +1,3 @@
-import ClusterCore
 import Glibc
 import Logging
 import NIOCore

@@ -1,4 +1,3 @@
-import ClusterCore
 import NIOCore
 
 /// The client's side of the login, without I/O: packets in, the packet to send out.

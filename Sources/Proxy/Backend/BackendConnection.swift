@@ -1,4 +1,3 @@
-import Channels
 import ClusterCore
 import MariaDBWire
 import NIOCore

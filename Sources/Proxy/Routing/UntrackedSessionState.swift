@@ -1,4 +1,3 @@
-import MariaDBWire
 import NIOCore
 import Statements
 

@@ -3,7 +3,6 @@ import ClusterCore
 import Logging
 import MariaDBWire
 import NIOCore
-import Statements
 import TLS
 
 /// What the proxy knows about a client from its connection and its login.

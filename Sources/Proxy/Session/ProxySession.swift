@@ -1,9 +1,7 @@
-import Channels
 import ClusterCore
 import Logging
 import MariaDBWire
 import NIOCore
-import Statements
 
 /// The channel handler for one client. It feeds events to the ``SessionStateMachine`` and executes the actions that it
 /// returns.

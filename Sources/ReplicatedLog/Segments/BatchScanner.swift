@@ -1,4 +1,3 @@
-import Cryptography
 import NIOCore
 
 /// Reads batches sequentially from a range of a segment file, through a bounded buffer.

@@ -4,7 +4,6 @@ import Jobs
 import Logging
 import Platform
 import ReplicatedLog
-import WANLink
 
 /// Keeps the membership up to date when this node's configuration names other addresses.
 @NodeLoop

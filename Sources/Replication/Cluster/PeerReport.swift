@@ -1,10 +1,7 @@
 import APIModel
 import ClusterCore
 import Foundation
-import Logging
 import NIOCore
-import ReplicatedLog
-import WANLink
 
 /// The status that each member sends to the others twice a second.
 ///

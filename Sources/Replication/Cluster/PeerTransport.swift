@@ -1,4 +1,3 @@
-import ReplicatedLog
 import ClusterCore
 import NIOCore
 import NIOPosix
@@ -33,7 +32,6 @@ extension PeerNetwork: PeerTransport {
         ).get()
     }
 }
-
 
 /// A message on the control connection between two members.
 package enum PeerMessage {

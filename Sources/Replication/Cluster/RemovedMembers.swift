@@ -2,7 +2,6 @@ import ClusterCore
 import Foundation
 import Logging
 import Platform
-import ReplicatedLog
 import WANLink
 
 /// Revokes the older certificates of removed members, even if a node of the same name joins again, and of members whose

@@ -1,7 +1,6 @@
 import ClusterCore
 import MariaDBWire
 import Platform
-import Probes
 
 /// Where a transaction enters: reads the primary's binlog as its semi-synchronous replica, proposes each transaction to the
 /// log *before* the server commits it, and acknowledges it when its LSN is committed. ``CommitGate`` decides both. (I1)

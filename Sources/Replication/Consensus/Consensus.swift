@@ -3,7 +3,6 @@ import Config
 import Dispatch
 import Logging
 import NIOCore
-import NIOPosix
 import Platform
 import ReplicatedLog
 import WANLink

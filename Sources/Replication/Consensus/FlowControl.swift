@@ -1,13 +1,12 @@
-import DequeModule
 import APIModel
 import ClusterCore
 import Config
+import DequeModule
 import Logging
 import NIOCore
 import Platform
 import Probes
 import ReplicatedLog
-import WANLink
 
 /// Throttles commits while the disk is nearly full or appliers are far behind, and tracks members that are catching up.
 @NodeLoop
@@ -239,7 +238,6 @@ struct ApplyLagLimit: Sendable, Equatable {
             || (secondsMax > 0 && lag.seconds > share * secondsMax)
     }
 }
-
 
 /// Estimates a lagging member's catch-up rate and remaining time from periodic samples of its position.
 struct CatchUpEstimator: Sendable {

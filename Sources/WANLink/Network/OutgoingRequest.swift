@@ -1,4 +1,3 @@
-import ClusterCore
 import Cryptography
 import FoundationEssentials
 import NIOCore

@@ -1,6 +1,5 @@
 import ClusterCore
 import FoundationEssentials
-import Logging
 import NIOCore
 import NIOPosix
 
