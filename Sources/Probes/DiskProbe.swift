@@ -89,11 +89,6 @@ public struct DiskSpace: Sendable, Hashable {
     /// The free bytes available to an unprivileged user.
     public var availableBytes: UInt64
 
-    /// The used fraction of the file system, from 0 to 1.
-    public var usedFraction: Double {
-        totalBytes == 0 ? 0 : 1 - Double(min(availableBytes, totalBytes)) / Double(totalBytes)
-    }
-
     /// Calls `statvfs`, which does not block on a local file system.
     public init(of path: String) throws(Failure) {
         var status = statvfs()

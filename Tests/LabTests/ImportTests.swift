@@ -51,7 +51,8 @@ extension LabTests {
                     let before = writer.confirmed
                     try Lab.eventually("clients write") { writer.confirmed > before + 50 }
 
-                    let asking = try #require(try cluster.followers().first)
+                    // The restarted agent may not be listening yet.
+                    let asking = try #require(try cluster.followers().first { $0 !== second })
                     print(try cluster.command(asking, ["import", "finish", "--yes"]))
                     try Lab.eventually("the source is closed") { writer.isRefused }
                     print("the source was closed for \(try #require(writer.refusedFor)) when the command returned")

@@ -169,7 +169,6 @@ import Testing
     func disk() throws {
         let space = try DiskSpace(of: "/")
         #expect(space.totalBytes > 0 && space.availableBytes <= space.totalBytes)
-        #expect((0...1).contains(space.usedFraction))
         #expect(throws: DiskSpace.Failure.self) { try DiskSpace(of: "/no/such/path") }
     }
 }

@@ -5,9 +5,11 @@ import Backups
 import ClusterCore
 import Config
 import Logging
+import MariaDBServer
 import NIOCore
 import Platform
 import Probes
+import Proxy
 import Reconciler
 import ReplicatedLog
 import Replication
@@ -156,5 +158,148 @@ extension Node {
             }
         }
         return warnings
+    }
+}
+
+/// Authorizes the connections and requests of other nodes, and dispatches the requests.
+extension Node {
+    nonisolated func peerNetwork(_ network: PeerNetwork, authorize hello: PeerHello) -> String? {
+        NodeLoop.assumeIsolated {
+            let membership = cluster.knownMembership
+            guard let number = hello.number, let member = membership[number] else {
+                return "\(hello.id) is not a member of this cluster; it joins with: wolfscale join HOST:PORT"
+            }
+            guard member.id == hello.id else { return "member \(number) is \(member.id), not \(hello.id)" }
+            return consensus.members.removed.objection(to: hello.certificate)
+        }
+    }
+
+    nonisolated func peerNetwork(_ network: PeerNetwork, idOf peer: NodeNumber) -> String? {
+        NodeLoop.assumeIsolated { cluster.knownMembership[peer]?.id }
+    }
+
+    nonisolated func peerNetwork(_ network: PeerNetwork, tunnelFor hello: PeerHello) -> TunnelTarget {
+        NodeLoop.assumeIsolated {
+            if let objection = unknownMember(hello) { return .refused(objection) }
+            if hello.purpose == .api {
+                return configuration.apiSocket.map { .socketFile($0) } ?? .refused("\(identity.nodeID) has no HTTP API")
+            }
+            return configuration.proxy.tunnel
+                ? backend.tunnelTarget : .refused("proxy.tunnel is off at \(identity.nodeID); set it on all members")
+        }
+    }
+
+    nonisolated func peerNetwork(_ network: PeerNetwork, copyFor hello: PeerHello) -> CopyStream {
+        NodeLoop.assumeIsolated { unknownMember(hello).map { .refused($0) } ?? backend.openCopy(for: hello.id) }
+    }
+
+    /// A node that has just joined accepts connections before its log lists the members, but gives them no access to
+    /// data.
+    private func unknownMember(_ hello: PeerHello) -> String? {
+        hello.number.flatMap { cluster.membership[$0] } == nil
+            ? "\(identity.nodeID) does not know \(hello.id) as a member" : nil
+    }
+
+    nonisolated func peerNetwork(
+        _ network: PeerNetwork, request: ByteBuffer, from hello: PeerHello
+    ) -> EventLoopFuture<ByteBuffer> {
+        let promise = network.eventLoop.makePromise(of: ByteBuffer.self)
+        promise.completeWithTask {
+            let known: PeerRequest
+            do { known = try request.decodeJSON(PeerRequest.self) } catch { return try ByteBuffer(json: Self.unknown) }
+            return try ByteBuffer(json: await self.answer(known, from: hello))
+        }
+        return promise.futureResult
+    }
+
+    private nonisolated static let unknown = PeerAnswer.refused(
+        reason: "this member's release does not know the request; run the same release on all members")
+
+    private func answer(_ request: PeerRequest, from hello: PeerHello) async -> PeerAnswer {
+        if !hello.clusterID.isEmpty, hello.clusterID != identity.clusterID {
+            return .refused(
+                reason:
+                    "this is the cluster \(identity.clusterName) (\(identity.clusterID)), and \(hello.id) belongs to "
+                    + "another one (\(hello.clusterID))")
+        }
+        guard network.isSecured, let certificates = credentials.certificates else {
+            return await answerAdmitted(request, from: hello)
+        }
+        let answer = await answerSecured(request, from: hello, certificates.issuer)
+        if case .refused(let reason) = answer { certificates.logRefusal(hello, reason) }
+        return answer
+    }
+
+    private func answerSecured(
+        _ request: PeerRequest, from hello: PeerHello, _ enrolment: CertificateIssuer
+    ) async -> PeerAnswer {
+        if case .enrol(let applicant) = request {
+            return await enrolment.answer(applicant, members: Set(cluster.membership.members.map(\.id)))
+        }
+        let objection =
+            request.objection(to: hello.certificate) ?? consensus.members.removed.objection(to: hello.certificate)
+        if let objection { return .refused(reason: objection) }
+        return await answerAdmitted(request, from: hello)
+    }
+
+    private func answerAdmitted(_ request: PeerRequest, from hello: PeerHello) async -> PeerAnswer {
+        switch request {
+        case .join, .readdress, .enrol: break
+        case .rebuild, .baseline, .checks, .accounts, .session, .site, .renew, .recover, .orphans:
+            if let objection = peerNetwork(network, authorize: hello) { return .refused(reason: objection) }
+        }
+        return await answer(request)
+    }
+
+    /// Dispatches a request that has been authorized.
+    func answer(_ request: PeerRequest) async -> PeerAnswer {
+        switch request {
+        // A new member would reply to the leader's old address, and never learn the new one.
+        case .join where cluster.isLeader && address.readdressed != nil:
+            return .tryLater(reason: "the leader has a new address, and is about to tell it")
+        case .join(let applicant):
+            if let reason = backend.obstacle(toRemoving: applicant.id) { return .tryLater(reason: reason) }
+            let answer = await consensus.members.answer(request)
+            guard case .welcome(var welcome) = answer else { return answer }
+            welcome.isCopyQuicker = await permits.isCopyQuicker()
+            return .welcome(welcome)
+        case .readdress, .enrol: return await consensus.members.answer(request)
+        case .renew(let id, let request, let isWanted):
+            return await credentials.certificates?.issuer.renew(id, request, isWanted: isWanted)
+                ?? .refused(reason: "members talk without TLS here")
+        case .rebuild(let id, let isWanted): return permits.answer(toRebuild: id, isWanted: isWanted)
+        case .baseline: do { return try consensus.answerBaseline() } catch { return .tryLater(reason: "\(error)") }
+        case .checks, .accounts:
+            return await backend.answer(request) ?? .refused(reason: "\(identity.nodeID) has no database of its own")
+        case .recover(_, let request):
+            do throws(AdministrationError) {
+                return .recovery(try await MajorityRecovery(consensus).recover(request))
+            } catch {
+                return .refused(reason: error.reason)
+            }
+        case .orphans(let id, let request): return await orphanService.answer(request, from: id)
+        case .session(_, let question): return .session(await proxy?.find(question))
+        case .site: return await backend.answer(request) ?? .refused(reason: "there is no Galera cluster here")
+        }
+    }
+}
+
+extension PeerRequest {
+    /// Why a caller with this verified certificate, or with none, may not send the request; nil if it may.
+    func objection(to certificate: CertificateDetails?) -> String? {
+        let subject =
+            switch self {
+            case .join(let applicant): applicant.id
+            case .readdress(let member): member.id
+            case .rebuild(let id, _), .baseline(let id), .checks(let id, _, _), .accounts(let id, _),
+                .session(let id, _), .site(let id, _), .renew(let id, _, _), .recover(let id, _), .orphans(let id, _):
+                id
+            case .enrol: ""
+            }
+        guard let name = certificate?.name else {
+            return "this cluster uses TLS, and \(subject) has no certificate yet; it joins with a token: run "
+                + "`wolfscale cert token` where the CA's key is, then `wolfscale join HOST:PORT --token TOKEN`"
+        }
+        return name == subject ? nil : "the certificate is \(name)'s, and it asks for \(subject)"
     }
 }

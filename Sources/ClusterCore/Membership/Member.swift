@@ -123,10 +123,5 @@ public struct LeaseRecord: Sendable, Hashable, Codable {
     /// The term in which the agent announced a clean restart, which extends the lease by ``SiteLease/restartGrace``.
     public var restartTerm: Term?
 
-    public init(durationMS: UInt64, restartTerm: Term? = nil) {
-        self.durationMS = durationMS
-        self.restartTerm = restartTerm
-    }
-
     var duration: Duration { .milliseconds(durationMS) }
 }

@@ -86,10 +86,6 @@ public struct OutboundMessage: Sendable, Hashable {
     public var to: NodeNumber
     public var message: RaftMessage
 
-    public init(to: NodeNumber, message: RaftMessage) {
-        self.to = to
-        self.message = message
-    }
 }
 
 /// Describes the next AppendEntries to send to a peer. The caller attaches the batches.

@@ -104,24 +104,12 @@ package struct PeerReport: Codable, Sendable {
     /// The last drain that the member's proxy completed; nil if it has no proxy that can drain.
     package var drained: UInt32?
 
-    /// Creates a report with the fields that every release sends.
-    package init(applied: LSN, last: LSN, database: ServingState, mayLead: Bool) {
-        self.applied = applied
-        self.last = last
-        self.database = database
-        self.mayLead = mayLead
-    }
 }
 
 /// A peer's report with its time of arrival.
 package struct ReceivedReport: Sendable {
     package var content: PeerReport
     package var at: ClusterCore.Instant
-
-    package init(content: PeerReport, at: ClusterCore.Instant) {
-        self.content = content
-        self.at = at
-    }
 
     /// The age at which a report is stale, and its sender may be offline.
     static let lifetime = Duration.milliseconds(2_500)

@@ -78,16 +78,12 @@ package struct PeerSendState {
     var isReading = false
     /// The last entry sent in this leader's term.
     private(set) var highest = LSN.zero
-    /// The bytes of batches sent, as they are stored.
-    private(set) var sentBytes: UInt64 = 0
     /// The bytes of batches that were sent more than once.
     package private(set) var resentBytes: UInt64 = 0
 
     mutating func sent(_ batches: [Batch]) {
         for batch in batches {
-            let bytes = UInt64(batch.bytes.readableBytes)
-            sentBytes += bytes
-            if batch.last <= highest { resentBytes += bytes }
+            if batch.last <= highest { resentBytes += UInt64(batch.bytes.readableBytes) }
             highest = max(highest, batch.last)
         }
     }
