@@ -22,7 +22,7 @@ PROPERTIES_MAX = 20
 RESTRICTED = [
     (
         r"ContinuousClock|\bDate\(\)|Date\.now|Task\.sleep|schedule(?:Repeated)?Task",
-        ["ClusterCore", "Jobs", "Replication", "Reconciler", "Verification", "Agent"],
+        ["ClusterCore", "Jobs", "Replication", "Reconciler", "Verification", "Orphans", "Galera", "Agent"],
         "use the injected NodeClock",
     ),
     (r"\b(?:as[?!]|is) (?:GaleraBackend|MariaDBBackend|Witness)\b", MODULES, "extend DatabaseBackend"),

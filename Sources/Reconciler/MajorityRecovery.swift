@@ -3,7 +3,6 @@ import ClusterCore
 import Config
 import Foundation
 import Logging
-import NIOCore
 import Platform
 import ReplicatedLog
 import Replication
@@ -57,8 +56,7 @@ package final class MajorityRecovery: NodeComponent {
     private func recover(
         _ request: RecoveryRequest, at member: Member
     ) async throws(AdministrationError) -> RecoveryPlan {
-        let client = peers.client
-        switch await client.ask(.recover(id: identity.nodeID, request), member.address) {
+        switch await peers.client.ask(.recover(id: identity.nodeID, request), member.address) {
         case .success(.recovery(let plan)): return plan
         case .success(.refused(let reason)): throw .refused(reason: "\(member.id): \(reason)")
         case let answer:

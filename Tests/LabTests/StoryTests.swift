@@ -57,7 +57,7 @@ extension LabTests {
                     String(decoding: try first.http("GET", "/events").body, as: UTF8.self)
                         .contains(try Regex("\(follower.id): the database (has diverged|is being replaced by a copy)"))
                 }
-                try Self.waitForEvent("\(follower.id) had transactions that the cluster has not", at: first)
+                try Self.waitForEvent("\(follower.id) had transactions that the cluster lacks", at: first)
             }
         }
     }

@@ -93,7 +93,7 @@ extension Node {
             ) { member in member.matchLSN.map { (["member": member.id], Double($0.rawValue)) } },
             .each(
                 .gauge, "wolfscale_member_applied_lsn",
-                "Last entry that the member's database has applied, as last heard.", members
+                "Last entry that the member's database has applied, as reported.", members
             ) { member in
                 member.appliedLSN.map { (["member": member.id], Double($0.rawValue)) }
             },
@@ -150,11 +150,13 @@ extension Node {
                 "wolfscale_capture_transactions_total", "Transactions taken from the local database.",
                 consensus.source?.intake.transactions ?? 0),
             .counter(
-                "wolfscale_capture_bytes_total", "Of their events.", consensus.source?.intake.bytes ?? 0),
+                "wolfscale_capture_bytes_total", "Bytes captured.", consensus.source?.intake.bytes ?? 0),
             .gauge(
                 "wolfscale_commits_waiting", "Commits that wait for a majority.",
-                UInt64(consensus.capture?.waitingCount ?? 0)),
-            .gauge("wolfscale_commits_waiting_bytes", "Of their events.", UInt64(consensus.capture?.waitingBytes ?? 0)),
+                UInt64(consensus.capture?.intake.gate.waitingCount ?? 0)),
+            .gauge(
+                "wolfscale_commits_waiting_bytes", "Bytes of waiting commits.",
+                UInt64(consensus.capture?.intake.gate.waitingBytes ?? 0)),
             .histogram(
                 "wolfscale_commit_duration_seconds", "How long commits waited for a majority.",
                 (consensus.capture?.intake.commitDurations ?? DurationHistogram()).samples()),
@@ -166,7 +168,7 @@ extension Node {
             .counter(
                 "wolfscale_relay_entries_total", "Entries that databases read from the log.",
                 consensus.relay.sentEntries),
-            .counter("wolfscale_relay_bytes_total", "Of their events.", consensus.relay.sentBytes),
+            .counter("wolfscale_relay_bytes_total", "Bytes that databases read.", consensus.relay.sentBytes),
         ]
     }
 
@@ -191,7 +193,7 @@ extension Node {
             },
             each(.counter, "resent_bytes_total", "Bytes of the log that were sent again.") { Double($0.bytesResent) },
             each(.gauge, "credit_bytes", "How much more the peer accepts now.") { Double($0.creditBytes) },
-            each(.gauge, "queued_bytes", "Waiting to be sent.") { Double($0.queuedBytes) },
+            each(.gauge, "queued_bytes", "Bytes queued.") { Double($0.queuedBytes) },
             each(.gauge, "catch_up_bytes", "What the member still lacks, while it is far behind.") {
                 $0.catchUp.map { Double($0.bytesLeft) } ?? 0
             },
@@ -202,10 +204,10 @@ extension Node {
         guard let material = credentials.certificates?.material else { return credentials.tls.metrics }
         return credentials.tls.metrics + [
             .gauge(
-                "wolfscale_tls_certificate_end_seconds", "When this node's certificate ends, since 1970.",
+                "wolfscale_tls_certificate_end_seconds", "When this node's certificate expires, since 1970.",
                 material.certificate.notAfter.timeIntervalSince1970),
             .gauge(
-                "wolfscale_tls_ca_end_seconds", "When the last trusted authority ends, since 1970.",
+                "wolfscale_tls_ca_end_seconds", "When the last trusted CA expires, since 1970.",
                 material.authoritiesExpiry.timeIntervalSince1970),
         ]
     }

@@ -8,7 +8,6 @@ import Foundation
 import Galera
 import Importer
 import MariaDBServer
-import NIOCore
 import Platform
 import Reconciler
 import ReplicatedLog

@@ -44,7 +44,6 @@ extension SQLSession {
 
 /// A session that sees all rows as of one transaction, until it is closed.
 package final class RowSnapshot: Sendable {
-    /// The GTID position of the snapshot.
     package let position: GTIDPosition
     private let runner: SQLRunner
 

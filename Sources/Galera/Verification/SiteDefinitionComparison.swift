@@ -7,7 +7,6 @@ import Verification
 /// One pass over the definitions and accounts of two sites. Only those whose checksums differ cross the link.
 struct SiteDefinitionComparison: Sendable {
     let primary: SiteDefinitionReader
-    /// Sends a request to the standby site.
     let askStandby: @Sendable (SiteComparisonRequest) async throws -> [ChecksumResult]
 
     struct Findings: Sendable {

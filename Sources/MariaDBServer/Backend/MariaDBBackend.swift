@@ -64,7 +64,7 @@ package final class MariaDBBackend: DatabaseBackend, DatabaseComponent {
         verification = ReplicaVerification(driver, permits)
 
         database.reconciler.executor = self
-        capture.onDefinition = { [verification] in verification.noteDDL($0) }
+        capture.intake.onDefinition = { [verification] in verification.noteDDL($0) }
         cluster.subscribe { [weak self] event in
             if case .report(let peer) = event { self?.receivedReport(from: peer) }
         }

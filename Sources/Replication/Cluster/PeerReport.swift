@@ -1,7 +1,6 @@
 import APIModel
 import ClusterCore
 import Foundation
-import NIOCore
 
 /// The status that each member sends to the others twice a second.
 ///

@@ -115,7 +115,7 @@ extension ElectionObstacle {
         case .automaticElectionDisabled: "automatic failover is off"
         case .alreadyLeader: "this node leads already"
         case .diverged: "the log here contradicts the cluster's"
-        case .superseded: "the members were changed by force elsewhere, and this node has not heard how"
+        case .superseded: "the members were changed by force elsewhere, and this node lacks that change"
         }
     }
 }

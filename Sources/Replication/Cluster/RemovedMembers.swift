@@ -24,11 +24,9 @@ package final class RemovedMembers {
 
     init(history: EventHistory, logger: Logger) {
         self.history = history
-        do {
-            if let bytes = try history.store.value(Self.key) {
-                list = try JSONDecoder().decode(RevocationList.self, from: Data(bytes))
-            }
-        } catch { logger.error("cannot read the list of removed members", metadata: ["error": "\(error)"]) }
+        do { list = try history.store.load(RevocationList.self, Self.key) ?? list } catch {
+            logger.error("cannot read the list of removed members", metadata: ["error": "\(error)"])
+        }
     }
 
     /// When each former member was removed. A joining node receives this.

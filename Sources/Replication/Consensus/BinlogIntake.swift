@@ -19,7 +19,7 @@ package final class BinlogIntake {
     /// Called when the dump connection is lost.
     package var onEnd: (@NodeLoop (_ reason: String) -> Void)?
     /// Called for each DDL statement that enters the log.
-    var onDefinition: (@NodeLoop (LoggedDDLStatement) -> Void)?
+    package var onDefinition: (@NodeLoop (LoggedDDLStatement) -> Void)?
 
     /// The entries of the next batch.
     private var gathered: [Entry] = []

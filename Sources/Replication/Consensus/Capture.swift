@@ -40,13 +40,6 @@ package final class Capture: TransactionSource {
         guard let (first, last) = intake.gate.waitingGTIDs else { return "" }
         return first == last ? "\(first)" : "\(first) to \(last)"
     }
-    /// The number of captured transactions that wait for their quorum.
-    package var waitingCount: Int { intake.gate.waitingCount }
-    package var waitingBytes: Int { intake.gate.waitingBytes }
-    package var onDefinition: (@NodeLoop (LoggedDDLStatement) -> Void)? {
-        get { intake.onDefinition }
-        set { intake.onDefinition = newValue }
-    }
 
     /// Connects at the quorum-committed GTID: the start of a dump is taken by the server as an ACK of everything before it. (I7)
     ///

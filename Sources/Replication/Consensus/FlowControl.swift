@@ -133,12 +133,9 @@ package final class FlowControl {
 
     /// The progress of members that are far behind. Empty unless this node leads.
     package var catchUps: [NodeNumber: CatchUpProgress] {
-        var result: [NodeNumber: CatchUpProgress] = [:]
-        for (peer, estimator) in estimators {
-            guard let match = consensus.raft.progress(of: peer)?.match else { continue }
-            result[peer] = estimator.state(entriesLeft: consensus.raft.last - match)
+        consensus.raft.peers.reduce(into: [:]) { result, peer in
+            result[peer.peer] = estimators[peer.peer]?.state(entriesLeft: consensus.raft.last - peer.match)
         }
-        return result
     }
 
     private func checkCatchUps(_ now: ClusterCore.Instant) {
@@ -284,12 +281,7 @@ struct CatchUpEstimator: Sendable {
     /// Nil while the member is not behind.
     func state(entriesLeft: UInt64) -> CatchUpProgress? {
         guard let bytesAtBegin, let first = samples.first, let last = samples.last else { return nil }
-        let seconds = last.at.duration(since: first.at) / .seconds(1)
-        guard seconds > 0 else {
-            return CatchUpProgress(
-                entriesLeft: entriesLeft, bytesLeft: last.left, bytesPerSecond: 0, etaSeconds: nil,
-                bytesAtBegin: bytesAtBegin)
-        }
+        let seconds = last.at > first.at ? (last.at - first.at) / .seconds(1) : .infinity
         let rate = Double(last.confirmed - first.confirmed) / seconds
         // The estimate uses the rate at which the backlog shrinks, which accounts for new writes.
         let nearer = (Double(first.left) - Double(last.left)) / seconds

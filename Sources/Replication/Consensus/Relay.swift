@@ -35,11 +35,7 @@ package final class Relay: NodeComponent {
     private func advance() { for feed in feeds.values { feed.advance(committed: end) } }
 
     /// Everything that was ever sent to a replica since the agent started.
-    package var sentPosition: GTIDPosition {
-        var position = sentBefore
-        for feed in feeds.values { position.advance(to: feed.sent) }
-        return position
-    }
+    package var sentPosition: GTIDPosition { feeds.values.reduce(into: sentBefore) { $0.advance(to: $1.sent) } }
 
     /// Lets batches grow while the applier is behind.
     package func applierReached(_ position: GTIDPosition) { for feed in feeds.values { feed.applierReached(position) } }
