@@ -13,6 +13,10 @@ public struct MetricFamily: Sendable, Equatable {
         public var name: String
         public var value: String
 
+        public init(name: String, value: String) {
+            self.name = name
+            self.value = value
+        }
     }
 
     /// The metric's name, such as `wolfscale_raft_term`. Counters end in `_total`, and units are base units.

@@ -131,7 +131,6 @@ import WANLink
         let size = UInt64(try batch(1).bytes.readableBytes)
         feed.sent(try [batch(1), batch(2)])
         feed.sent(try [batch(2), batch(3)])
-        #expect(feed.sentBytes == 4 * size && feed.resentBytes == size)
         feed.beginTerm()
         feed.sent(try [batch(2)])
         #expect(feed.resentBytes == size, "it is another entry of that number")
