@@ -58,8 +58,7 @@ public struct PauseResult: Sendable, Hashable, Codable {
 
 /// The optional body of `POST /bridge/retry`.
 public struct BridgeRetryRequest: Sendable, Hashable, Codable {
-    /// Accepts this Galera cluster's transactions that are missing from the log: they stay there and are never
-    /// replicated.
+    /// Accepts this site's transactions that are missing from the log. They stay and are never replicated.
     public var acceptOrphans: Bool?
 
     enum CodingKeys: String, CodingKey {
@@ -94,7 +93,6 @@ public struct MemberAddition: Sendable, Hashable, Codable {
 public struct MembershipChange: Sendable, Hashable, Codable {
     /// The member after the change, or before it if it was removed.
     public var member: Member
-    /// The LSN of the membership change in the replicated log.
     public var lsn: LSN
 
     public init(member: Member, lsn: LSN) {

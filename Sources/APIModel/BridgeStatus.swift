@@ -16,8 +16,7 @@ public struct BridgeSiteStatus: Sendable, Hashable, Codable {
     /// The member's `node.id`.
     public var member: String
     public var site: String
-    /// `primary` if the site's writes are captured, `replica` if it applies the log, or another state as in a quorum
-    /// cluster.
+    /// `primary` (writes are captured), `replica` (applies the log), or another state of a quorum cluster.
     public var state: String
     /// The problem that keeps the site from replicating, if any.
     @ExplicitJSONNull public var trouble: String?
@@ -61,8 +60,7 @@ public struct GaleraNodeStatus: Sendable, Hashable, Codable {
     public var endpoint: String
     /// The Galera node's `wsrep_node_name`.
     public var name: String
-    /// The node's health: healthy, degraded, donor, joining, desynced, non-primary, rejecting, unreachable or
-    /// mismatched.
+    /// One of healthy, degraded, donor, joining, desynced, non-primary, rejecting, unreachable or mismatched.
     public var verdict: String
     @ExplicitJSONNull public var reason: String?
     /// Whether the bridge reads this Galera node's binlog, or runs its replication channel on it.
@@ -206,7 +204,6 @@ public struct SiteReloadStatus: Sendable, Hashable, Codable {
 
     public init() {}
 
-    /// A human-readable progress line.
     public var description: String {
         guard copiedBytes > 0 else { return step }
         let total = max(totalBytes, copiedBytes)

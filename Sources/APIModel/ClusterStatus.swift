@@ -104,7 +104,6 @@ public struct MemberStatus: Sendable, Hashable, Codable {
 
 /// The agent and MariaDB versions on a member, from which `wolfscale upgrade` plans its steps.
 public struct MemberSoftware: Sendable, Hashable, Codable {
-    /// The agent's version.
     public var agent: String
     /// How the agent controls its database, as in `/status`: `managed`, `attached`, `galera` or `none`.
     public var mode: String

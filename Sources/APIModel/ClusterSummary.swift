@@ -1,8 +1,7 @@
 import ClusterCore
 
 extension ClusterStatus {
-    /// A summary for operators: whether the cluster is healthy, how many more hosts may fail, and how many members
-    /// work.
+    /// Tells operators whether the cluster is healthy, how many more hosts may fail and how many members work.
     public var summary: String {
         let working = members.count { $0.isHealthy }
         return (bridge == true ? bridgeHealth(working) : clusterHealth(working))

@@ -67,7 +67,6 @@ public struct DisplayedRowChange: Sendable, Hashable, Codable {
     }
 }
 
-/// A binlog transaction formatted for display.
 public struct DisplayedTransaction: Sendable, Hashable, Codable {
     public var gtid: String
     /// When the transaction was written, in UTC.

@@ -29,17 +29,14 @@ public struct VerificationStatus: Sendable, Hashable, Codable {
         }
     }
 
-    /// An account, privilege or schema object (such as a routine or column) that differs between a member and the
-    /// leader.
+    /// An account, privilege or schema object (such as a routine or column) that differs from the leader's.
     public struct SchemaDifference: Sendable, Hashable, Codable {
         public var node: String
         /// What differs, such as `account app@%: rights on shop.*`.
         public var name: String
-        /// The leader's definition of the object, possibly shortened; nil if it lacks the object, and empty for
-        /// passwords.
+        /// The leader's definition, possibly shortened; nil if it lacks the object, and empty for passwords.
         @ExplicitJSONNull public var leader: String?
         @ExplicitJSONNull public var member: String?
-        /// A human-readable description of the difference.
         public var text: String
 
         public init(node: String, name: String, leader: String?, member: String?, text: String) {

@@ -93,7 +93,6 @@ package struct JoinTokenStore: Sendable {
         }
     }
 
-    /// The maximum number of stored join tokens.
     static let entriesMax = 256
     /// How long a token is kept after it expires, so that its bearer gets a precise error.
     static let retentionSeconds: TimeInterval = 3_600

@@ -3,7 +3,6 @@ import Config
 import MariaDBClient
 import WANLink
 
-/// Settings for the HTTP API's server and clients, derived from the configuration.
 extension Configuration {
     /// The role of loopback callers without a token; nil if they have no access.
     package var loopbackRole: APIRole? { api.loopbackExempt ? APIRole(rawValue: api.loopbackRole.rawValue) : nil }

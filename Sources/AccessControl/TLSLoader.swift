@@ -97,7 +97,6 @@ extension TLSFiles {
     }
 }
 
-/// Produces warnings about certificates that expire soon.
 package enum CertificateExpiry {
     static let warningDays = 30
 

@@ -20,8 +20,7 @@ public final class FlushReentrancyGuard: ChannelDuplexHandler {
     /// The nesting depth of flushes, as one can trigger another.
     private var flushes = 0
     private var isReleasing = false
-    /// The deferred events. This is rare, so it is an array: an empty `CircularBuffer` would take half a kilobyte per
-    /// connection.
+    /// The rare deferred events. An empty `CircularBuffer` would take half a kilobyte per connection.
     private var held: [InboundEvent] = []
 
     public init() {}

@@ -1,8 +1,7 @@
 import Logging
 import NIOCore
 
-/// Lets one log line through in an interval and counts the others, so that a scanner or a broken peer cannot fill the
-/// log.
+/// Passes one log line per interval and counts the others, so that a scanner or a broken peer cannot fill the log.
 public struct LogLimiter: Sendable {
     private let interval: TimeAmount
     private var last: NIODeadline?

@@ -4,8 +4,7 @@ import Glibc
 import Logging
 import Platform
 
-/// Log lines on standard error, as text or as one JSON object a line; each line is one `write`, so that lines of
-/// several threads do not mix.
+/// Logs text or JSON lines. Each line is one `write`, so that lines of several threads do not mix.
 package struct StandardErrorLog: LogHandler {
     let label: String
     let format: Configuration.LogFormat
@@ -41,7 +40,6 @@ package struct StandardErrorLog: LogHandler {
     }
 }
 
-/// Formats log lines as text or JSON.
 enum LogLineFormat {
     /// Formats a log line such as `2026-11-23T05:44:51.123Z info  a sentence key=value key="a value"`.
     static func text(time: String, level: Logger.Level, message: String, metadata: Logger.Metadata) -> String {

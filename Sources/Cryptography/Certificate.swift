@@ -24,7 +24,6 @@ public struct CertificateFailure: Error, CustomStringConvertible {
 
 /// An X.509 certificate.
 public struct Certificate: Sendable, Hashable {
-    /// The certificate's DER encoding.
     public let der: [UInt8]
     /// The subject's distinguished name in RFC 4514 format.
     public let subject: String
@@ -149,8 +148,7 @@ public struct Certificate: Sendable, Hashable {
 }
 
 extension [Certificate] {
-    /// Sorts a chain as TLS requires: the certificate of `key`, then its issuers. Unchanged if no certificate has that
-    /// key.
+    /// Sorts a chain as TLS requires: the certificate of `key`, then its issuers. Unchanged if none has that key.
     public func ordered(for key: PublicKey) -> [Certificate] {
         guard let leaf = first(where: { $0.publicKey == key }) else { return self }
         let path = [leaf] + leaf.issuers(among: self)
@@ -158,7 +156,6 @@ extension [Certificate] {
     }
 }
 
-/// A certificate's subject alternative name (SAN).
 public enum AlternativeName: Sendable, Hashable {
     case dns(String)
     case uri(String)

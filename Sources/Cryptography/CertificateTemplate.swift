@@ -85,7 +85,7 @@ public struct CertificateTemplate {
     }
 }
 
-/// A PKCS #10 certificate signing request (CSR).
+/// A request in PKCS #10 format.
 public struct SigningRequest {
     public let commonName: String?
     public let names: [AlternativeName]

@@ -1,6 +1,5 @@
 import COpenSSL
 
-/// The public key of an asymmetric key pair.
 public struct PublicKey: Sendable, Hashable {
     /// The key as a DER-encoded SubjectPublicKeyInfo.
     public let der: [UInt8]

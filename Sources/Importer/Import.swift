@@ -13,8 +13,7 @@ import ReplicatedLog
 import Replication
 import WANLink
 
-/// Imports another server's data while this node leads. The import's state is in a replicated table, so the next leader
-/// resumes it.
+/// Imports another server's data while this node leads. The next leader resumes from a replicated state table.
 @NodeLoop
 package final class Import: NodeComponent {
     package let environment: NodeEnvironment
@@ -260,8 +259,7 @@ package final class Import: NodeComponent {
     }
 }
 
-/// A temporary account for an import. Unlike the agent's account, it cannot write to a server that has become a
-/// replica.
+/// An import's temporary account. Unlike the agent's, it cannot write to a server that has become a replica.
 private struct ImportAccount: Sendable {
     let login: SQLConfiguration
     private let name: String

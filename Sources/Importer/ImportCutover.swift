@@ -141,8 +141,7 @@ struct ImportCutover {
 
     private var isFarBehind: Bool { progress.now.lag.map { $0 > Self.behindMax } ?? false }
 
-    /// Withdraws the request to finish after a failure, so that a retry does not make the source read-only
-    /// unexpectedly.
+    /// Withdraws a failed request to finish, so that a retry does not make the source read-only unexpectedly.
     mutating func giveUp(_ reason: String) throws {
         guard hasBegun else { return }
         let session = try SQLSession(settings.cluster)

@@ -16,8 +16,7 @@ struct InitialImportCopy {
     let progress: ImportProgress
 
     private static let streams = 4
-    /// The limit for acquiring the source's global read lock, and again for holding it. Its clients are blocked
-    /// meanwhile.
+    /// The limit for acquiring the source's global read lock, and again for holding it. Both block its clients.
     private static let lockSeconds = 2
 
     /// Copies tables, programs and accounts. Records in `state` the databases, and the position from which to follow
@@ -181,8 +180,7 @@ private struct DumpPipeline {
     }
 }
 
-/// Imports accounts, triggers, routines, views and events. An object that the cluster rejects is reported, and does not
-/// fail the import.
+/// Imports accounts, triggers, routines, views and events. Rejected objects are reported without failing the import.
 struct SchemaObjectImporter {
     let source: SQLSession
     /// A session with administrative privileges on the leader.

@@ -153,8 +153,7 @@ struct SourceBinlogApplier {
         isOpen = false
     }
 
-    /// Executes an account statement. A refusal is only reported, because the cluster may lack the account or its
-    /// plugin.
+    /// Executes an account statement. A refusal is only reported: the cluster may lack the account or its plugin.
     private mutating func changeAccount(_ text: [UInt8]) throws(CopyError) {
         do throws(SQLError) {
             try ImportStateTable.requireLeader(administrator)

@@ -13,8 +13,7 @@ struct ColumnDefinition {
     var columnType = ""
     var characterSet: String?
     var octets = 0
-    /// Whether the column is generated, virtual or stored. MariaDB 11.8 omits such columns from the row images of
-    /// updates and deletes.
+    /// MariaDB 11.8 omits generated columns, virtual or stored, from the row images of updates and deletes.
     var isGenerated = false
 
     /// Values longer than this are compared by their SHA-256 digest instead of as SQL literals.

@@ -124,7 +124,6 @@ package struct OrphanFolder: Sendable {
     }
 }
 
-/// Reads the orphans in an export's binary log files, one at a time.
 package final class OrphanFileReader: @unchecked Sendable {  // its owner calls it from one thread at a time
     private var files: ArraySlice<String>
     private let shared: [GTID]

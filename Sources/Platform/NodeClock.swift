@@ -52,7 +52,6 @@ extension NodeClock {
     }
 }
 
-/// The host's clocks.
 package struct SystemClock: NodeClock {
     package init() {}
 

@@ -22,7 +22,6 @@ package actor NodeLoop {
         }
     }
 
-    /// Runs `body` on the node's event loop and returns its result.
     package nonisolated static func run<T: Sendable>(_ body: @NodeLoop @Sendable () throws -> T) async rethrows -> T {
         try await body()
     }

@@ -36,8 +36,7 @@ public final class DiskProbe: Sendable {
             if file < 0 { file = openUnnamedFile() }
             let block = [UInt8](repeating: UInt8(truncatingIfNeeded: number), count: 512)
             let works = file >= 0 && pwrite(file, block, block.count, 0) == block.count && fdatasync(file) == 0
-            // Only I/O errors count: the free space check detects a full disk, and a missing directory may be created
-            // soon.
+            // Only I/O errors count: a full disk has its own check, and a missing directory may appear soon.
             let failure = !works && [EIO, EROFS].contains(errno) ? String(cString: strerror(errno)) : nil
             state.withLock { ($0.sample.inFlight, $0.sample.failure) = (nil, failure) }
             sleep(1)

@@ -93,7 +93,6 @@ public struct DurationHistogram: Sendable, Hashable {
 
     public init() {}
 
-    /// - Parameter count: The number of observations of this duration to record.
     public mutating func add(_ duration: Duration, count: Int = 1) {
         let value = duration / .seconds(1)
         counts[Self.bounds.firstIndex { value <= $0 } ?? Self.bounds.count] += UInt64(count)

@@ -62,7 +62,6 @@ public final class MySQLProxy: Service {
         } catch { return nil }
     }
 
-    /// The cluster view last passed to ``update(_:)``.
     public var view: ProxyView { latestView.withLockedValue { $0 } }
 
     /// Extends the leader lease: for this long, no other leader can have been elected. Reads that must be up to date

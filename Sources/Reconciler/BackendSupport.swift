@@ -9,7 +9,6 @@ import Replication
 
 /// How backends reach the replicated log and the agent's stored state.
 extension NodeComponent {
-    /// The directory that holds this node's exports of orphans.
     package var orphanDirectory: String { configuration.node.dataDirectory + "/orphans" }
 
     /// Reads the replicated log on a pool thread.

@@ -17,7 +17,6 @@ package final class Leadership: NodeComponent, LeadershipControl {
     private var view: LeadershipView?
     private var transferWaiters: [CheckedContinuation<TransferObstacle?, Never>] = []
 
-    /// The time limits of a switchover's phases.
     package struct Timeouts: Sendable {
         /// How long the successor may take to apply its backlog before writes are stopped.
         package var catchUp = Duration.seconds(10)

@@ -7,7 +7,6 @@ import Platform
 import ReplicatedLog
 import Replication
 
-/// The progress of the latest switchover to another site.
 private struct SiteSwitchoverProgress {
     /// When this leader stopped taking writes.
     var begun: ClusterCore.Instant?
@@ -71,8 +70,7 @@ package final class PrimarySiteMigration: NodeComponent {
             }
             membership.arbiter = nil
         } else {
-            // All members must support takeovers: a leader of an older release would keep writing when it is
-            // partitioned.
+            // All members must support takeovers: an older release's leader would keep writing when partitioned.
             guard cluster.others.allSatisfy({ cluster.recentReport(of: $0.number)?.siteTakeover != nil }),
                 !membership.standbySites.isEmpty,
                 let witness = cluster.others.first(where: {

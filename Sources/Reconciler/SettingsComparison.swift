@@ -11,8 +11,7 @@ import Replication
 package final class SettingsComparison: NodeComponent {
     package let environment: NodeEnvironment
     private let backend: any DatabaseBackend
-    /// The settings that the leader last reported. They are kept during an election, when followers may still serve
-    /// reads.
+    /// The leader's last reported settings. Kept during an election, when followers may still serve reads.
     private var leaders: (digest: String, values: QueryResultSettings?)?
 
     package init(_ environment: NodeEnvironment, backend: any DatabaseBackend) {

@@ -8,7 +8,6 @@ public struct LogInspector {
     private let store: SegmentStore
     private static let windowBytes = 1 << 20
 
-    /// The result of inspecting one segment file.
     public struct SegmentReport: Sendable {
         public var path: String
         public var first: LSN

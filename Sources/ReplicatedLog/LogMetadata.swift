@@ -32,8 +32,7 @@ public struct LogMetadata: Hashable, Sendable, Codable {
     public var membership: MembershipRecord?
     /// The newest membership received from other members, which may be ahead of the local log.
     public var told: MembershipRecord?
-    /// Set while a baseline is being installed. Opening the log in this state discards its segments and restarts at the
-    /// baseline.
+    /// The baseline being installed. If set, opening the log discards its segments and restarts at this baseline.
     public var installing: Baseline?
 
     public init(
@@ -169,8 +168,7 @@ public struct MetadataWrite: Sendable {
     }
 }
 
-/// Serialises writes to the metadata and commit index files. They may come from several threads; an outdated write is
-/// skipped.
+/// Serialises writes from any thread to the metadata and commit index files, and skips outdated ones.
 final class MetadataFiles: Sendable {
     let metadata: MetadataFile
     let mark: CommitIndexFile

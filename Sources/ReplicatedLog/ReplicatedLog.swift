@@ -78,7 +78,6 @@ public final class ReplicatedLog {
         return told.membership
     }
 
-    /// The LSN of the entry that holds ``membership``.
     public var membershipLSN: LSN { max(raft.membershipLSN, metadata.told?.position.lsn ?? .zero) }
 
     /// The newest membership known to be committed.
@@ -146,8 +145,7 @@ public final class ReplicatedLog {
         return descriptor.first
     }
 
-    /// Proposes a membership change. It takes effect immediately, and is final once ``Raft/membershipLSN`` is
-    /// committed.
+    /// The change takes effect immediately, and is final once ``Raft/membershipLSN`` is committed.
     public func propose(_ membership: Membership, now: Instant) throws -> Output {
         if let failure { throw WALError.failed(cause: failure) }
         let bytes = try Entry(membership: membership).body.readableBytes
@@ -226,8 +224,7 @@ public final class ReplicatedLog {
     /// Whether the metadata on disk is outdated. Entries must not be purged then: it may lack their membership.
     public var hasUnwrittenMetadata: Bool { unwritten.metadata || isWriting }
 
-    /// The next metadata write to run; nil if none is needed or one is in flight. Check after each call to another
-    /// method.
+    /// Nil if no metadata write is needed or one is in flight. Check after each call to another method.
     public func nextMetadataWrite() -> MetadataWrite? {
         guard failure == nil, !isWriting, unwritten.metadata || unwritten.committed != nil else { return nil }
         isWriting = true
@@ -312,7 +309,6 @@ public final class ReplicatedLog {
 
 /// Replication to peers is pulled: the caller asks for the next append whenever a peer's link has capacity.
 extension ReplicatedLog {
-    /// The next AppendEntries for a peer.
     public enum NextAppend {
         case send(AppendRequest, [Batch])
         /// The batches are not cached. Read them with the blocking ``Log/read(from:bytesMax:)``, and check
@@ -331,8 +327,7 @@ extension ReplicatedLog {
             ?? .read(request)
     }
 
-    /// Whether `request` is still the next append for `peer`. Its next index or the term may have changed during a disk
-    /// read.
+    /// Whether `request` is still the next append for `peer`: the term or next index can change during a disk read.
     public func isWanted(_ request: AppendRequest, by peer: NodeNumber) -> Bool {
         guard failure == nil, isVoteDurable, let now = raft.nextAppend(to: peer) else { return false }
         return now.prev == request.prev && now.term == request.term && now.mayCarryEntries

@@ -1,8 +1,7 @@
 import ClusterCore
 import Logging
 
-/// A log that has been opened and recovered, but does not run Raft yet. Open it on any thread, then pass it to
-/// ``ReplicatedLog``.
+/// A recovered log that does not run Raft yet. Open it on any thread, then pass it to ``ReplicatedLog``.
 public struct StoredLog: Sendable {
     public let metadata: LogMetadata
     public let entries: Log
@@ -146,7 +145,6 @@ extension LogMetadata {
 }
 
 extension RecoveryReport {
-    /// The report for an empty log that starts at `baseline`.
     init(empty baseline: Baseline) {
         self.init(
             base: baseline.position.lsn, baseTerm: baseline.position.term, termRuns: [], last: baseline.position.lsn,

@@ -169,8 +169,7 @@ package final class ClusterPoller: Service {
         for member in new { discoveries.yield(member) }
     }
 
-    /// Passes the current routing and lease to the proxy. `onChange` runs under the lock, so that updates stay in
-    /// order.
+    /// Passes the routing and lease to the proxy. `onChange` runs under the lock to keep updates in order.
     private func publish() {
         let lease = state.withLock { state in
             let now = clock.now

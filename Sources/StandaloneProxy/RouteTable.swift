@@ -3,8 +3,7 @@ import ClusterCore
 import Proxy
 import WANLink
 
-/// Decides where a standalone proxy sends reads and writes, from the members' own reports. It does no I/O and reads no
-/// clock.
+/// Routes a standalone proxy's reads and writes from the members' own reports. Uses no I/O and no clock.
 struct RouteTable {
     /// One member's response to `GET /cluster/route`.
     struct MemberResponse: Equatable {
@@ -67,8 +66,7 @@ struct RouteTable {
         return nil
     }
 
-    /// Computes the routing. An unreachable member's last response counts for a while, because its database may still
-    /// be up.
+    /// An unreachable member's last response counts for a while, because its database may still be up.
     mutating func view(now: Instant) -> ProxyView {
         let fresh = answers.values.filter { now.duration(since: $0.askedAt) < Self.answerLifetime }
         var view = ProxyView(reason: reason(fresh))
@@ -139,8 +137,7 @@ struct RouteTable {
         return fit.sorted { $0.number.rawValue < $1.number.rawValue }.map(\.replica)
     }
 
-    /// Whether a replica's lag is within the limit. The response's age, or the time without a leader, counts as
-    /// additional lag.
+    /// Whether a replica's lag, plus the response's age or the time without a leader, is within the limit.
     private func isFresh(_ answer: MemberResponse, now: Instant) -> Bool {
         guard let stalenessMax = rules.stalenessMax else { return true }
         guard let lag = answer.route.lagSeconds else { return false }

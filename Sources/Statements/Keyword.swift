@@ -86,9 +86,8 @@ enum Keyword: UInt8, Sendable {
     private static let functions: [(KeywordKey, Keyword)] = PureFunctions.names.map { (KeywordKey($0), .pureFunction) }
 }
 
-/// Functions that a replica may answer: without side effects, and with the same answer on every member that holds the
-/// same rows and the same session variables. What is not here (and every stored function) makes a statement go to the
-/// leader.
+/// Functions without side effects, whose result is the same on every member with the same rows and session variables.
+/// Any other function, including every stored one, sends a statement to the leader.
 enum PureFunctions {
     static let names: [StaticString] = aggregates + numbers + texts + times + conditions + json + windows + others
 

@@ -5,8 +5,7 @@ public struct NondeterministicDDL: Equatable, Sendable {
     public var schema: String?
     public var table: String
 
-    /// Time functions that give the same result on every server, because the binary log records the statement's
-    /// timestamp.
+    /// Time functions with the same result on every server, because the binary log records the statement's timestamp.
     private static let repeatable: Set<String> = [
         "curdate", "current_date", "current_time", "current_timestamp", "curtime", "localtime", "localtimestamp", "now",
         "unix_timestamp", "utc_date", "utc_time", "utc_timestamp",

@@ -84,8 +84,7 @@ extension StatementClassifier {
                     WsrepSyncWait.syncsReads(variable: previousWord, value: word) ?? settings.syncsReads
                 previousWord = word
             }
-            // Changing tx_read_only must not reach a replica. Complex values go to the leader too; drivers never send
-            // them.
+            // A change of tx_read_only goes to the leader, as do complex values, which drivers never send.
             let isPlain =
                 switch token.kind {
                 case .word: keyword != .readOnlyMode && keyword != .select
@@ -98,8 +97,7 @@ extension StatementClassifier {
         return StatementSummary(verb: .other, route: .leader, effects: [.opaque, .writes])
     }
 
-    /// Whether the assignment is `SET @@name = …`, whose new value the server does not report. It does report `SET name
-    /// = …` and `SET @@session.name = …`.
+    /// Whether this is `SET @@name = …`, which the server does not report, unlike `SET name` and `SET @@session.name`.
     private func isUntracked(_ token: SQLToken) -> Bool {
         let name = bytes[token.range].dropFirst(2)
         // Autocommit is known anyway, from the status flags of each response.

@@ -169,8 +169,7 @@ public struct StatementClassifier {
         }
     }
 
-    /// A parenthesis after a name is a call of a function, and only those that are known to be pure may run on a
-    /// replica.
+    /// A parenthesis after a name is a function call. Only functions known to be pure may run on a replica.
     func routeOfCall() -> StatementRoute {
         guard let last else { return .replica }
         switch last.kind {

@@ -2,8 +2,7 @@
 public enum StatementRoute: Int, Comparable, Sendable {
     /// A read without side effects: the local replica may answer it.
     case replica
-    /// The statement changes no data, but its result may differ between members. The leader answers; without a leader,
-    /// any member may.
+    /// Changes no data, but its result may differ between members. The leader answers; without one, any member may.
     case anywhere
     /// The statement refers to the previous one, as SHOW WARNINGS does, so it runs on the same server.
     case asBefore
@@ -26,11 +25,9 @@ public struct StatementEffects: OptionSet, Hashable, Sendable {
     @inlinable public static var opaque: StatementEffects { StatementEffects(rawValue: 1 << 3) }
     /// SET TRANSACTION: concerns the next transaction only, so the next statement must follow it.
     @inlinable public static var nextTransaction: StatementEffects { StatementEffects(rawValue: 1 << 4) }
-    /// The session's reads must stay with the leader from now on: state that the proxy can't copy (SET timestamp, SET
-    /// ROLE).
+    /// Pins the session's reads to the leader with state that the proxy cannot copy (SET timestamp, SET ROLE).
     @inlinable public static var leaderOnly: StatementEffects { StatementEffects(rawValue: 1 << 5) }
-    /// Changes session state that cannot be read back, such as SET ROLE, so the session ends with its leader
-    /// connection.
+    /// Sets state that cannot be read back, such as SET ROLE, so the session ends with its leader connection.
     @inlinable public static var unreplayable: StatementEffects { StatementEffects(rawValue: 1 << 11) }
     /// SET SESSION AUTHORIZATION, from MariaDB 12 on.
     @inlinable public static var changesAccount: StatementEffects { StatementEffects(rawValue: 1 << 13) }

@@ -16,8 +16,7 @@ public final class TLSContext: @unchecked Sendable {  // OpenSSL lets threads sh
         case signedOrNone(by: TrustedCAs)
         /// For clients: requires a certificate from a trusted CA that names the dialled host or the peer's IP address.
         case signedForHost(by: TrustedCAs)
-        /// Custom verification. The closure receives the peer's chain, leaf first, and returns a reason to reject it,
-        /// or nil.
+        /// The closure receives the peer's chain, leaf first, and returns a reason to reject it, or nil.
         case judged(by: @Sendable ([Certificate]) -> String?)
     }
 
@@ -94,7 +93,6 @@ public struct TLSIdentity: Sendable {
     }
 }
 
-/// A set of trusted certificate authorities.
 public enum TrustedCAs: Sendable {
     case only([Certificate])
     /// The operating system's CAs, plus the given ones.

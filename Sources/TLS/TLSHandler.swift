@@ -23,8 +23,7 @@ public final class TLSHandler: ChannelDuplexHandler {
     private var state = State.unconnected
     private var hasInputEnded = false
     private var hasOutputEnded = false
-    /// The byte budget for OpenSSL's automatic replies. It answers every renegotiation attempt, even if the peer never
-    /// reads.
+    /// Bounds OpenSSL's automatic replies. It answers every renegotiation attempt, even if the peer never reads.
     private var replyBytesLeft = 16 << 10
     /// Plaintext that was written but not yet flushed and encrypted.
     private var unsent: [ByteBuffer] = []

@@ -2,7 +2,6 @@ import COpenSSL
 import Cryptography
 import NIOCore
 
-/// Why a TLS connection failed.
 public enum TLSError: Error, CustomStringConvertible {
     /// The peer closed the connection before the handshake completed.
     case closedInHandshake
@@ -42,7 +41,6 @@ final class TLSSession {
     private let ssl: OpaquePointer
     private let context: TLSContext
     private var host: String?
-    /// Why the peer's certificate was rejected.
     private var verificationError: TLSError?
 
     /// The maximum plaintext size of a TLS record.

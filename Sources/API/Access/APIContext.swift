@@ -46,7 +46,6 @@ struct APIContext: RequestContext {
     }
 }
 
-/// Where a request comes from, classified for access control.
 enum RequestOrigin: Sendable, Hashable {
     /// A caller on this host: 127.0.0.0/8 or ::1.
     case loopback

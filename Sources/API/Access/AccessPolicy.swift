@@ -10,7 +10,6 @@ struct AccessPolicy: Sendable {
         case query
         /// Permission to write rows, run DDL and generate IDs.
         case write
-        /// Permission to administer the cluster.
         case administer
 
         var role: APIRole {
@@ -169,7 +168,6 @@ extension HTTPField.Name {
     static let forwardedBy = HTTPField.Name("Wolfscale-Forwarded-By")!
 }
 
-/// The authenticated identity behind an API request.
 enum Principal: Sendable, Hashable {
     /// The bearer of an issued token.
     case token(name: String, role: APIRole)

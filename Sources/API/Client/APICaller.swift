@@ -39,7 +39,7 @@ public final class APICaller: Sendable {
         var head: HTTPRequestHead
         var body: ByteBuffer
 
-        /// - Parameter headers: The request headers. Those with a nil value are omitted.
+        /// Headers with a nil value are omitted.
         public init(_ method: String, _ path: String, headers: [String: String?], body: ByteBuffer = ByteBuffer()) {
             head = HTTPRequestHead(version: .http1_1, method: HTTPMethod(rawValue: method), uri: path)
             for case (let name, let value?) in headers { head.headers.add(name: name, value: value) }
@@ -48,7 +48,6 @@ public final class APICaller: Sendable {
         }
     }
 
-    /// Installs the channel handlers on a new connection.
     public typealias ChannelInitializer = @Sendable (any Channel) -> EventLoopFuture<Void>
     public typealias MemberConnector =
         @Sendable (UInt16, any EventLoop, @escaping ChannelInitializer) -> EventLoopFuture<any Channel>
@@ -161,8 +160,7 @@ public final class APITrust: Sendable {
         case system
         /// The CAs in a PEM file, with host name verification.
         case file(String)
-        /// The cluster's own CA, without host name verification: it signs only members, and names nodes rather than
-        /// hosts.
+        /// The cluster's CA, without host name verification: it signs only members, and names nodes, not hosts.
         case cluster(String)
         /// The system's CAs plus an optional PEM file, without host name verification: for the local agent, which is
         /// dialled by an address that no certificate names.

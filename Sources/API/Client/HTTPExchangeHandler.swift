@@ -3,8 +3,7 @@ import NIOHTTP1
 import Synchronization
 import TLS
 
-/// Runs HTTP request/response exchanges, one at a time, on a connection of an ``APICaller``. Confined to the channel's
-/// event loop.
+/// Runs one HTTP request at a time on a client connection. Confined to the channel's event loop.
 final class HTTPExchangeHandler: ChannelInboundHandler {
     typealias InboundIn = HTTPClientResponsePart
     typealias OutboundOut = HTTPClientRequestPart

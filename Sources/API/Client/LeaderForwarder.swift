@@ -10,7 +10,6 @@ struct LeaderForwarder: Sendable {
     /// Added to the forwarding timeout, so that the leader times out first and its response still arrives.
     static let margin = Duration.seconds(2)
 
-    /// The request headers that are copied to the leader.
     static let forwardedHeaders: [HTTPField.Name] = [.contentType, .accept, .idempotencyKey, .requestID]
     /// The response headers that are copied back to the client.
     private static let returnedHeaders: [HTTPField.Name] = [.contentType, .retryAfter, .idempotentReplayed]

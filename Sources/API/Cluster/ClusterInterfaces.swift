@@ -32,7 +32,6 @@ public protocol ClusterInformation: Sendable {
     /// Generates a Snowflake ID, below 2^63, on this node.
     func nextID() async throws -> UInt64
 
-    /// The databases that can currently serve `POST /query`.
     func readTargets() async -> ReadTargets
     /// Whether this node holds the leader lease, so that no other node can have become leader.
     func holdsLease() async -> Bool
@@ -42,7 +41,6 @@ public protocol ClusterInformation: Sendable {
     func prepareIdempotency(account: String) async throws
 }
 
-/// Where an HTTP write must be executed: locally, on the leader, or nowhere at present.
 public enum WriteRoute: Sendable {
     /// This node is the leader and its database is writable. The pool's account must not bypass `read_only` (SUPER,
     /// READ ONLY ADMIN): a write that races with a demotion must fail.
@@ -55,7 +53,6 @@ public enum WriteRoute: Sendable {
 public struct ReadTargets: Sendable {
     /// This node's database; nil if it is not running or lags by more than `proxy.max_staleness_seconds`.
     public var here: SQLPool?
-    /// Whether this node is the leader.
     public var leads: Bool
     /// The leader's API, when that is another node.
     public var leader: ForwardTarget?
@@ -81,8 +78,7 @@ public protocol ClusterAdministration: Sendable {
 public enum AdministrationCommand: Sendable {
     case addMember(MemberAddition)
     case removeMember(id: String)
-    /// Changes a member's role and returns when the change is committed. A promoted learner votes once it has caught
-    /// up.
+    /// Returns when the role change is committed. A promoted learner votes once it has caught up.
     case changeRole(id: String, RoleChangeRequest)
     /// Transfers leadership to the requested member or to the best candidate. Returns when the new leader is known.
     case switchover(SwitchoverRequest)

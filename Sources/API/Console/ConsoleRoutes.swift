@@ -16,8 +16,7 @@ struct ConsoleRoutes {
         router.get("/console/{file}") { _, context in try response(try context.parameters.require("file"), files) }
     }
 
-    /// Registers `GET /console/events`, which streams a `history` event with the last hour and then a `snapshot` event
-    /// on every change.
+    /// `GET /console/events` streams a `history` event with the last hour, then a `snapshot` on every change.
     func add(to router: RouterGroup<APIContext>) {
         router.get("/console/events") { [feed] _, _ in
             let (first, updates) = try await feed.listen()

@@ -16,7 +16,6 @@ enum BigIntegerEncoding: String, CaseIterable, Sendable {
     case string
 }
 
-/// A row's primary key value: an integer or a string.
 enum RowID: Sendable, Hashable, Codable {
     case number(UInt64)
     case negative(Int64)

@@ -1,4 +1,3 @@
-/// The JSON schemas of request and response bodies.
 enum OpenAPISchemas {
     /// The OpenAPI document's `components.schemas` object, as JSON text.
     static let json = "{\(problems),\(writes),\(queries),\(cluster),\(orphans)}"

@@ -4,7 +4,6 @@ import Statements
 
 /// The body of `POST /query`.
 struct QueryRequest: Sendable {
-    /// How the values of JSON columns are encoded in a query response.
     enum JSONColumnEncoding: String, CaseIterable, Sendable {
         /// A JSON column is returned as a string that contains the JSON text.
         case text

@@ -2,12 +2,10 @@ import Foundation
 import MariaDBClient
 import NIOCore
 
-/// The format of a query response: one JSON document, or NDJSON.
 enum QueryFormat: Sendable {
     /// One JSON document: `{"columns":[…],"gtid":"…","rows":[[…],…],"truncated":false}`.
     case json
-    /// NDJSON: a line with the columns, a line per row, and a last line `{"rows":2,"truncated":false}` or
-    /// `{"error":{…}}`.
+    /// NDJSON: the columns, a line per row, then `{"rows":2,"truncated":false}` or `{"error":{…}}`.
     case lines
 
     var contentType: String {
@@ -96,8 +94,7 @@ struct RowEncoder {
         }
     }
 
-    /// In string mode, every value of a 64-bit column is quoted, even a small one, so that the column has one JSON
-    /// type.
+    /// String mode quotes even the small values of a 64-bit column, so that the column has one JSON type.
     private func integer(_ digits: String, isLong: Bool, to bytes: inout ByteBuffer) {
         bytes.writeString(isLong && bigIntegers == .string ? "\"\(digits)\"" : digits)
     }

@@ -33,8 +33,7 @@ final class RowPipe: @unchecked Sendable {
 
     // MARK: Producing, on the SQL thread
 
-    /// Records MariaDB's ID of the connection on which the query is about to run.
-    /// - Returns: False if the query has already been cancelled.
+    /// Records the query's MariaDB connection ID before it runs. Returns false if it is already cancelled.
     func begin(_ connection: UInt) -> Bool {
         condition.withLock {
             if !isAbandoned { self.connection = connection }

@@ -1,6 +1,5 @@
 import Statements
 
-/// The HTTP API's settings for reading and writing rows.
 public struct HTTPDataConfiguration: Sendable {
     /// `proxy.read_consistency`: the default for queries that specify no consistency.
     public var readConsistency = ReadConsistency.causal

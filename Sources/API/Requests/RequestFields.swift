@@ -61,8 +61,7 @@ struct RequestFields {
         return values
     }
 
-    /// Parses `where_key`, the columns that select the rows. Objects and arrays are rejected, because they would be
-    /// compared as text.
+    /// Parses `where_key`, which selects the rows. Rejects objects and arrays, which would compare as text.
     func whereKey() throws(Problem) -> [ColumnValue] {
         if case .object(let columns) = try required("where_key") {
             for column in columns {
@@ -153,7 +152,6 @@ extension JSONValue {
     }
 }
 
-/// A column and the value that a request gives it.
 struct ColumnValue: Sendable, Hashable {
     let column: SQLIdentifier
     let value: SQLValue

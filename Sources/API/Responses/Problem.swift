@@ -68,7 +68,6 @@ struct Problem: Error, Sendable, Hashable, Codable {
     var id: RowID?
     /// The zero-based index of the transaction's operation that failed.
     var operation: Int?
-    /// The value of the `Retry-After` header.
     var retryAfterSeconds: Int?
 
     init(_ kind: Kind, status: Int, _ detail: String, id: RowID? = nil, retryAfterSeconds: Int? = nil) {

@@ -3,8 +3,7 @@ import Hummingbird
 import NIOCore
 import Synchronization
 
-/// Buffers JSON request bodies within the size and memory limits, and holds the forwarder for requests that need the
-/// leader.
+/// Buffers JSON request bodies within the size and memory limits, and holds the forwarder to the leader.
 struct RequestIntake: Sendable {
     let bodyBytesMax: Int
     let budget: RequestBodyBudget
@@ -65,8 +64,7 @@ final class RequestBodyBudget: Sendable {
         self.requestsMax = requestsMax
     }
 
-    /// One request's share of the budget: its slot and the body bytes read so far. Release it with
-    /// ``RequestBodyBudget/end(_:)``.
+    /// One request's slot and the body bytes read so far. Release it with ``RequestBodyBudget/end(_:)``.
     struct Reservation {
         fileprivate var bytes = 0
     }

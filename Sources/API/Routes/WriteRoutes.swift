@@ -1,7 +1,6 @@
 import Hummingbird
 
-/// `POST /write/insert`, `/write/update`, `/write/delete`, `/write/ddl` and `/write/transaction`. The leader executes
-/// them, and other nodes forward them to it.
+/// `POST /write/{insert,update,delete,ddl,transaction}`. Other nodes forward them to the leader.
 struct WriteRoutes {
     let cluster: any ClusterInformation
     let intake: RequestIntake

@@ -58,7 +58,6 @@ struct APIListener: CustomStringConvertible {
     }
 }
 
-/// A failure to start the HTTP API's listener.
 public struct HTTPAPIError: Error, Sendable, CustomStringConvertible {
     public let description: String
 
@@ -120,8 +119,7 @@ final class ExpectContinueHandler: ChannelInboundHandler, RemovableChannelHandle
     }
 }
 
-/// The HTTP API of a standalone proxy: `GET /health` for load balancers, `/status` for people, `/metrics` for
-/// Prometheus.
+/// Serves `GET /health` for load balancers, `/status` for people and `/metrics` for Prometheus.
 public struct StandaloneAPI: Service, CustomStringConvertible {
     private let listener: APIListener
     private let proxy: any ProxyInformation

@@ -83,8 +83,7 @@ public struct HTTPAPIConfiguration: Sendable {
     /// The host and port of `api.bind_address`. Port 0 picks a free port.
     public var host: String
     public var port: Int
-    /// The path of the Unix socket for commands of root and the agent's user, and for requests tunnelled over peer
-    /// links.
+    /// The Unix socket's path, for commands of root and the agent's user, and requests tunnelled by peers.
     public var socket: String?
     /// Opens a connection to another member's API through the peer link.
     public var members: APICaller.MemberConnector?
@@ -106,7 +105,6 @@ public struct HTTPAPIConfiguration: Sendable {
     public var clusterSecret: APIToken?
     /// Signs and verifies forwarded requests. If nil, only the shared cluster secret authenticates them.
     public var passes: MemberAuthenticator?
-    /// This node's `node.id`.
     public var nodeID: String
     /// `api.write_timeout_ms`: how long a client waits for a write to be confirmed.
     public var writeTimeout: Duration

@@ -78,7 +78,6 @@ public struct IssuedToken: Sendable, CustomStringConvertible {
 
     /// The full token, including the secret. It is shown only once, on creation.
     public var text: String { "\(Self.prefix)\(id)_\(secret)" }
-    /// The token with its secret masked.
     public var description: String { "\(Self.prefix)\(id)_***" }
 
     /// The SHA-256 of the full token, in hexadecimal.

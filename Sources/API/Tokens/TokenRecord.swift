@@ -34,9 +34,9 @@ public struct TokenRecord: Sendable, Hashable {
     public var digest: String?
     /// The creation time. All dates of a token record are whole seconds.
     public var created: Date
-    /// The expiry time; nil if the token never expires.
+    /// Nil if the token never expires.
     public var expires: Date?
-    /// The time of revocation; nil unless the token is revoked.
+    /// Nil unless the token is revoked.
     public var revoked: Date?
 
     public enum State: String, Sendable, Codable { case active, expired, revoked }
@@ -46,8 +46,7 @@ public struct TokenRecord: Sendable, Hashable {
         return expires.map { $0 <= now } ?? false ? .expired : .active
     }
 
-    /// Whether the record may be deleted: the token has long expired, so it is harmless if a member that was offline
-    /// sends it again.
+    /// Whether the token expired so long ago that its record may be deleted. Receiving it again is harmless.
     func isPastRetention(at now: Date) -> Bool {
         expires.map { $0.addingTimeInterval(TokenRegistry.retentionSeconds) <= now } ?? false
     }

@@ -73,8 +73,7 @@ public enum IdempotencyStore {
 
     struct StoredResponse: Sendable {
         var fingerprint: [UInt8]
-        /// The stored results; nil while the outcome is unknown, which happens only for DDL, as it is not
-        /// transactional.
+        /// Nil while the outcome is unknown, which happens only for DDL, as it is not transactional.
         var results: [OperationResult]?
     }
 
@@ -99,8 +98,7 @@ public enum IdempotencyStore {
         return stored
     }
 
-    /// Inserts the idempotency key. Fails with error 1062 if it exists, and at once with 1205 if another transaction is
-    /// inserting it.
+    /// Inserts the key. Fails with error 1062 if it exists, or at once with 1205 during a concurrent insert.
     static func claim(_ request: IdempotentRequest, _ session: SQLSession) throws(SQLError) {
         try session.execute(
             """

@@ -80,12 +80,10 @@ extension RowID {
     }
 }
 
-/// The facts about a table's primary key that planning an insert needs.
 struct TableMetadata: Sendable, Hashable {
     /// The primary key when it is a single column.
     var key: String?
-    /// Whether the primary key is a BIGINT that the server does not fill in. An insert that omits it gets a Snowflake
-    /// ID.
+    /// Whether the key is a BIGINT that the server does not fill in. If omitted, it gets a Snowflake ID.
     var wantsSnowflake = false
 
     /// Reads the metadata from `information_schema`. A table that does not exist is reported as having no key.

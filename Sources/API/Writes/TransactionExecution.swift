@@ -15,8 +15,7 @@ struct TransactionExecution: Sendable {
 
     enum Outcome: Sendable {
         case committed([OperationResult], gtid: String?)
-        /// An earlier request with the same idempotency key did the write. The GTID `position` includes its
-        /// transaction.
+        /// An earlier request with the same idempotency key did the write. The GTID `position` includes it.
         case replayed([OperationResult], position: String)
         /// The write failed. It was rolled back, unless the problem reports an unknown outcome.
         case refused(Problem)
@@ -156,8 +155,7 @@ struct TransactionExecution: Sendable {
 }
 
 extension Problem {
-    /// Maps a SQL error from before COMMIT to an HTTP problem. The outcome is known, since a lost connection rolls back
-    /// too.
+    /// Maps an error from before COMMIT. The outcome is known, since a lost connection rolls back too.
     init(beforeCommit error: SQLError) {
         guard error.isOutcomeUnknown else {
             self.init(error)

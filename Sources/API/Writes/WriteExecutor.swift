@@ -86,7 +86,6 @@ struct WriteExecutor: Sendable {
     }
 }
 
-/// What MariaDB reports for an autocommitted statement: affected rows, insert ID and GTID.
 struct AutocommitResult: Sendable {
     var affectedRows: UInt64
     var lastInsertID: UInt64

@@ -30,13 +30,11 @@ extension WriteResponse {
     }
 }
 
-/// The response body of any write route.
 enum AnyWriteResponse: Sendable {
     case single(WriteResponse)
     case transaction(TransactionResponse)
 }
 
-/// The result of one operation in a transaction.
 struct OperationResult: Sendable, Hashable, Codable {
     var affectedRows: UInt64
     /// The inserted row's primary key, as in ``WriteResponse/id``.
@@ -55,7 +53,6 @@ struct TransactionResponse: Sendable, Hashable, Codable {
     @ExplicitJSONNull var gtid: String?
     /// One result per operation, in request order.
     var results: [OperationResult]
-    /// True if an earlier request with the same idempotency key ran the transaction. `gtid` is then a position that
-    /// includes it.
+    /// True if an earlier request with this idempotency key ran it. `gtid` is then a position that includes it.
     var replayed: Bool?
 }

@@ -108,7 +108,6 @@ struct DMLStatement: Sendable, Hashable {
     }()
 }
 
-/// One statement that changes the schema.
 struct DDLStatement: Sendable, Hashable {
     static let verbs: Set<String> = ["CREATE", "ALTER", "DROP", "RENAME", "TRUNCATE"]
 

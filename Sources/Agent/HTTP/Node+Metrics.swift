@@ -255,7 +255,6 @@ extension Node {
     }
 }
 
-/// The metrics of backups and of data verification.
 enum DataProtectionMetrics {
     /// - Parameter status: The status from the member that takes backups; nil while none does.
     /// - Parameter days: The interval of trial restores; 0 if there are none.

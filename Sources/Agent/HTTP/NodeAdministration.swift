@@ -14,7 +14,6 @@ import ReplicatedLog
 import Replication
 import Verification
 
-/// Runs the HTTP API's administrative commands.
 @NodeLoop
 struct NodeAdministration: ClusterAdministration {
     let node: Node

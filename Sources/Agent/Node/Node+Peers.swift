@@ -16,7 +16,6 @@ import Replication
 import Verification
 import WANLink
 
-/// Dispatches messages and connection events from the other members.
 extension Node: PeerNetworkDelegate {
     nonisolated func peerNetwork(_ network: PeerNetwork, control payload: ByteBuffer, from peer: NodeNumber) {
         NodeLoop.assumeIsolated {
@@ -193,8 +192,7 @@ extension Node {
         NodeLoop.assumeIsolated { unknownMember(hello).map { .refused($0) } ?? backend.openCopy(for: hello.id) }
     }
 
-    /// A node that has just joined accepts connections before its log lists the members, but gives them no access to
-    /// data.
+    /// A newly joined node accepts connections before its log lists the members, but denies them data.
     private func unknownMember(_ hello: PeerHello) -> String? {
         hello.number.flatMap { cluster.membership[$0] } == nil
             ? "\(identity.nodeID) does not know \(hello.id) as a member" : nil

@@ -29,7 +29,6 @@ final class ProxyTopology: NodeComponent {
     private var epoch: UInt64 = 0
     private var predecessorIsUnresponsive = false
     private var published: ProxyView?
-    /// Since when no leader is known.
     private var leaderlessSince: ClusterCore.Instant?
 
     init(_ node: Node, proxy: MySQLProxy) {
@@ -108,8 +107,7 @@ final class ProxyTopology: NodeComponent {
 }
 
 extension NodeEnvironment {
-    /// The address of another member's database: direct, or through its agent if tunnels are on or it listens on
-    /// loopback only.
+    /// A member's database address: via its agent if tunnels are on or it is loopback-only, otherwise direct.
     fileprivate func address(of member: Member, _ report: PeerReport) -> BackendAddress {
         if configuration.proxy.tunnel { return .member(member.number.rawValue) }
         guard let sql = report.sql.flatMap({ PeerAddress($0) }) else { return .member(member.number.rawValue) }

@@ -3,7 +3,6 @@ import Config
 import Foundation
 import Platform
 
-/// The point up to which a backup is restored.
 package enum RestoreTarget: Sendable, Equatable {
     /// The end of the stored log. It is an error if a part of the log is missing.
     case latest
@@ -68,7 +67,6 @@ package enum RestoreTimeFormat {
     }
 }
 
-/// The backups to restore from, and the point to restore to.
 package struct RestoreSource {
     package let catalog: BackupCatalog
     package let target: RestoreTarget

@@ -5,7 +5,6 @@ import MariaDBClient
 import MariaDBServer
 import Platform
 
-/// Connects to the server of a node that was restored from a backup.
 package struct RestoredServer {
     let paths: ServerPaths
 

@@ -4,8 +4,7 @@ import MariaDBServer
 import Platform
 import Synchronization
 
-/// A temporary agent and database in their own folder. They are removed when the command ends or gets SIGINT, SIGTERM
-/// or SIGHUP.
+/// A temporary agent and database in their own folder, removed on exit and on SIGINT, SIGTERM or SIGHUP.
 package final class ScratchServer: Sendable {
     let folder: String
     private let agent = Mutex<pid_t?>(nil)

@@ -6,8 +6,7 @@ struct FolderBackupStore: BackupStore {
     let folder: String
     private let marker: String?
 
-    /// - Parameter marker: The object that is written first. Other writes fail without it, which detects an unmounted
-    ///   disk.
+    /// - Parameter marker: The first object written. Other writes fail without it, which detects an unmounted disk.
     init(_ folder: String, marker: String? = nil) {
         self.folder = folder
         self.marker = marker

@@ -4,8 +4,7 @@ import Foundation
 import MariaDBClient
 import Synchronization
 
-/// Copies tables from a restored server into the running cluster, as an ordinary client of the leader. Existing tables stay as they
-/// are.
+/// Copies tables from a restored server into the cluster, as a client of the leader. Never changes existing tables.
 package final class TableRestore: Sendable {
     package struct TableResult: Codable, Equatable, Sendable {
         package var table: String

@@ -134,8 +134,7 @@ struct ServerProfile {
         return try session.query("SELECT @@character_set_client").scalar == login.characterSet
     }
 
-    /// Reads the server's listening sockets from `/proc`, because its variables do not show those that systemd passed
-    /// to it.
+    /// Reads the listening sockets from `/proc`, because the server's variables omit those from systemd.
     private mutating func readListeners(of pid: pid_t) {
         let (files, process) = (FileManager.default, "/proc/\(pid)")
         let descriptors = (try? files.contentsOfDirectory(atPath: process + "/fd")) ?? []

@@ -82,8 +82,7 @@ struct SocketDirectory {
 
     private var rule: String { root + "/etc/tmpfiles.d/mariadb.conf" }
 
-    /// Returns nil if the socket is not in a packaged folder, or an administrator has already overridden the tmpfiles
-    /// rule.
+    /// Nil if the socket is not in a packaged folder, or an administrator has overridden the tmpfiles rule.
     init?(of socket: String?, root: String = "") {
         guard let match = socket?.wholeMatch(of: #/(?:/var)?(/run/(?:mysql|mariadb)[\w.-]*)/[^/]+/#) else { return nil }
         name = String(match.1)

@@ -43,8 +43,7 @@ struct BackupCommand: AsyncParsableCommand {
             }
         }
 
-        /// Whether a reported failure belongs to this backup. An earlier one may have been fixed, so it counts only if
-        /// it persists.
+        /// Whether a failure belongs to this backup. An earlier one may be fixed, so it counts only if it persists.
         static func counts(_ failure: String, before: String?, hasBegun: Bool, after waited: Duration) -> Bool {
             hasBegun || failure != before || waited > .seconds(15)
         }

@@ -60,7 +60,6 @@ struct MembersCommand: AsyncParsableCommand {
     }
 }
 
-/// Formats the table of members for the terminal.
 enum MembersReport {
     static func render(_ cluster: ClusterStatus) -> String {
         var table = TextTable(

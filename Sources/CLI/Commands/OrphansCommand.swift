@@ -9,7 +9,6 @@ struct OrphansCommand: AsyncParsableCommand {
         discussion: "Run it where `wolfscale status` reports the orphans. No subcommand deletes an export.",
         subcommands: [List.self, Show.self, Apply.self, Discard.self])
 
-    /// The command-line arguments that select exports of orphaned transactions.
     struct ExportSelection: ParsableArguments {
         @Argument(help: "An export from `wolfscale orphans list`. Default: all that are open or partial.")
         var export: String?
@@ -138,7 +137,6 @@ extension OrphanExportSummary {
     }
 }
 
-/// How `wolfscale orphans` and `wolfscale bridge conflict` print their results.
 enum OrphanFormatter {
     static func render(_ exports: [OrphanExportSummary]) -> String {
         if exports.isEmpty { return "there are no orphans here" }

@@ -31,8 +31,7 @@ struct RebuildCommand: AsyncParsableCommand {
         try await follow(api, since: asked.copiedAt)
     }
 
-    /// Prints the rebuild's progress until it ends. `previous` is the time of the member's last rebuild before this
-    /// one.
+    /// Prints the rebuild's progress until it ends. `previous` is the time of the member's previous rebuild.
     private func follow(_ api: LocalAPI, since previous: String?) async throws {
         var progress = ProgressPrinter(isQuiet: json)
         var hasBegun = false

@@ -45,7 +45,6 @@ struct StatusCommand: AsyncParsableCommand {
     }
 }
 
-/// Formats a node's status for the terminal.
 enum StatusReport {
     static func render(_ status: NodeStatus) -> String {
         let node = status.node
@@ -122,7 +121,6 @@ enum StatusReport {
 
 }
 
-/// Formats the links to other members for the terminal.
 enum LinksReport {
     private static let barWidth = 20
 

@@ -100,7 +100,6 @@ enum DurationArgument {
     }
 }
 
-/// Validates an address on the command line.
 enum PeerAddressArgument {
     /// Whether `text` is `host:port` with a non-zero port.
     static func isValid(_ text: String) -> Bool { PeerAddress(text).map { $0.port != 0 } ?? false }

@@ -8,7 +8,6 @@ import NIOCore
 import NIOHTTP1
 import Platform
 
-/// The CLI's client for the HTTP API of the local agent.
 struct LocalAPI: Sendable {
     enum Method: String { case get = "GET", post = "POST", delete = "DELETE" }
 
@@ -72,7 +71,6 @@ struct LocalAPI: Sendable {
         }
     }
 
-    /// Sends a request and decodes the response.
     func call<Response: Decodable>(
         _ method: Method, _ path: String, body: (any Encodable & Sendable)? = nil, timeout: Duration = .seconds(30)
     ) async throws(CommandFailure) -> Response {

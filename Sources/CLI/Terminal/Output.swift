@@ -8,8 +8,7 @@ enum Confirmation {
         guard readLine() == "yes" else { throw CommandFailure("nothing was done") }
     }
 
-    /// Asks only if standard input is a terminal. For actions that do not interrupt service, so scripts need no
-    /// `--yes`.
+    /// Asks only if stdin is a terminal, so scripts need no `--yes`. For actions that do not interrupt service.
     static func askAtTerminal(_ question: String) throws(CommandFailure) {
         if isatty(STDIN_FILENO) == 1 { try ask(question) }
     }

@@ -43,8 +43,7 @@ struct UpgradeCommand: AsyncParsableCommand {
     }
 }
 
-/// Runs `wolfscale upgrade next` on one host. Each step checks the current state first, so it can be interrupted and
-/// rerun.
+/// Runs `wolfscale upgrade next`. Each step checks the state first, so it can be interrupted and rerun.
 struct HostUpgrade {
     let api: LocalAPI
     var needsConfirmation = true

@@ -2,8 +2,7 @@ import APIModel
 import ClusterCore
 import Probes
 
-/// The plan for a rolling upgrade, derived from the members' status: the order of hosts, their steps, and what blocks
-/// them.
+/// A rolling upgrade, derived from the members' status: the order of hosts, their steps and what blocks them.
 struct UpgradePlan: Equatable, Sendable {
     enum Step: String, Sendable, Encodable {
         case installAgent = "install_agent"

@@ -15,14 +15,12 @@ extension UpgradePlan.Host {
 
     private static let packages = "sudo apt-get update && sudo apt-get install mariadb-server mariadb-backup"
     static let managed = [packages, "sudo wolfscale upgrade next"]
-    /// The upgrade commands for an attached server. Stopping the agent transfers leadership, and leaves the server
-    /// running.
+    /// The commands for an attached server. Stopping the agent transfers leadership; the server keeps running.
     static let attached = [
         "sudo systemctl stop wolfscale", packages, "sudo mariadb-upgrade", "sudo systemctl start wolfscale",
     ]
 }
 
-/// Formats the upgrade plan for the terminal.
 enum UpgradeReport {
     static func render(_ plan: UpgradePlan) -> String {
         var parts = [table(plan)]

@@ -105,7 +105,6 @@ extension Check {
     }
 }
 
-/// Checks that this member's TLS certificates are usable.
 struct TLSChecks {
     let configuration: Configuration
     var now = Date()

@@ -17,8 +17,7 @@ struct ProductionChecks {
 
     // MARK: This host
 
-    /// Warns if the InnoDB buffer pool takes nearly all of the host's memory, or so little that it causes needless disk
-    /// reads.
+    /// Warns if the InnoDB buffer pool takes nearly all memory, or so little that it causes needless disk reads.
     func memory() -> [Check] {
         guard configuration.node.role.hasDatabase, configuration.database.managed else { return [] }
         let text = ServerOptions.value(of: "innodb_buffer_pool_size", in: configuration.database.serverOptions)

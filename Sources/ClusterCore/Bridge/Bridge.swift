@@ -25,8 +25,7 @@ public struct Bridge: RoleMachine, RoleStateTracking, Hashable {
     /// The first LSN at which the local log differs from the cluster's; nil unless it has diverged.
     public internal(set) var divergedAt: LSN?
     var output = RoleEffectsBuffer<BridgeAction, BridgeNoticeKind>()
-    /// Whether an administrator has abandoned the uncaptured writes, so that an unreachable node does not block the
-    /// switchover.
+    /// Whether an administrator abandoned the uncaptured writes, so that no unreachable node blocks the switchover.
     public internal(set) var isAbandoned = false
     /// The number of consecutive pauses during which the primary site had no usable Galera node.
     var pausesWithoutEndpoint = 0

@@ -1,4 +1,3 @@
-/// An input to ``Bridge``.
 public enum BridgeEvent: RoleEvent, Sendable, Hashable {
     case leadership(LeadershipView)
     /// The best Galera node to use has changed. If none is usable, it is nil and `reason` explains why.
@@ -12,8 +11,7 @@ public enum BridgeEvent: RoleEvent, Sendable, Hashable {
     case applierStopped(EndpointID, reason: String)
     /// A planned switchover: stop writes, drain, then transfer leadership to `target` (nil: the most caught-up site).
     case stepDown(target: NodeNumber?)
-    /// A forced switchover that abandons uncaptured writes: fence the reachable nodes, then transfer leadership to
-    /// `target`.
+    /// A forced switchover: abandon uncaptured writes, fence the reachable nodes, then make `target` the leader.
     case abandon(target: NodeNumber?)
     /// The leadership transfer failed, so this node still leads.
     case handOverFailed(reason: String)
@@ -59,8 +57,7 @@ public enum BridgeAction: Sendable, Hashable {
     case compare(EndpointID, through: LSN)
     /// Writes the site's transactions that are missing from the log to `<data_dir>/orphans/`.
     case exportOrphans(EndpointID)
-    /// Removes the bridge's replica channels from all nodes. Succeeds only with proof that none can still apply a
-    /// transaction.
+    /// Removes the bridge's replica channels from all nodes. Succeeds only with proof that none can still apply.
     case clearChannels
     /// Starts the site's only replica channel on this endpoint, after checking its GTID position.
     case startChannel(EndpointID)
@@ -78,7 +75,6 @@ public enum BridgeAction: Sendable, Hashable {
     case pause
 }
 
-/// The result of a ``BridgeAction``.
 public enum BridgeOutcome: Sendable, Hashable {
     case done
     case compared(SiteComparison)

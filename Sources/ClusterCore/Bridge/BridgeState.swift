@@ -12,8 +12,7 @@ public enum BridgeState: Sendable, Hashable {
     case draining(SiteDrainStep, term: Term, target: NodeNumber?)
     /// This agent no longer leads. Its site is made read-only, and waits for a leader to be known.
     case fenced(reason: String)
-    /// The site has transactions that are missing from the log. They are exported; the site stays read-only and does
-    /// not replicate.
+    /// The site has transactions that the log lacks. They are exported; it stays read-only and does not replicate.
     case diverged(reason: String)
     /// The site cannot catch up from the log, and needs a fresh copy of the data.
     case needsCopy(reason: String)
@@ -80,7 +79,6 @@ public enum StandbySiteStep: Sendable, Hashable {
     }
 }
 
-/// The steps that make a site the primary.
 public enum SitePromotionStep: Sendable, Hashable {
     /// The agent checks that the site has everything that the log has committed.
     case comparing(EndpointID)

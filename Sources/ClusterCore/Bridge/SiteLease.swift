@@ -91,16 +91,14 @@ public struct SiteLease: Sendable {
         return Self.recording(Self.isRequired(raft) ? record() : nil, in: raft)
     }
 
-    /// Returns the membership that releases the lease, so that the next site need not wait. Propose it only when every
-    /// node is read-only.
+    /// The membership that releases the lease, sparing the next site a wait. Propose it only with all nodes read-only.
     public func release(_ raft: some RaftState) -> Membership? {
         guard var own = raft.membership[raft.node], own.lease != nil else { return nil }
         own.lease = nil
         return raft.membership.setting(own)
     }
 
-    /// Returns the membership that extends the lease over a clean restart of the agent; nil if this site holds no
-    /// lease.
+    /// The membership that extends the lease over a clean agent restart; nil if this site holds no lease.
     public mutating func announceRestart(_ raft: some RaftState, now: Instant) -> Membership? {
         guard case .held = status(raft, now: now), var own = raft.membership[raft.node] else { return nil }
         if announcement?.term != raft.term { announcement = (raft.term, now) }

@@ -3,7 +3,6 @@
 /// The commands and the advice in `/status` all use it, so a refused command names one that works.
 /// docs/galera-bridge.md shows the decisions as a table.
 public struct SiteSwitchoverPolicy: Sendable, Hashable {
-    /// The condition of the current primary site.
     public enum PrimarySiteCondition: Sendable, Hashable {
         /// The site's writes are being captured into the log.
         case running
@@ -17,7 +16,6 @@ public struct SiteSwitchoverPolicy: Sendable, Hashable {
         case silent
     }
 
-    /// The condition of the site that is to become the primary.
     public enum TargetSiteCondition: Sendable, Hashable {
         case ready(behind: UInt64)
         case troubled(reason: String)

@@ -254,8 +254,7 @@ public enum CapturedTransactionPart: Sendable, Hashable {
     case whole
     /// A large transaction comes as `first`, any number of `middle`, `last`, with the same GTID and with nothing between.
     case first, middle, last
-    /// The server died while writing the transaction and never committed it, so its fragments are void. Carries no
-    /// events.
+    /// The server died before committing the transaction, so its fragments are void. Carries no events.
     case abandoned
     /// A binlog incident: the server could not log all changes of the previous transaction, which has the same GTID.
     /// This happens with non-transactional tables. Carries no events.

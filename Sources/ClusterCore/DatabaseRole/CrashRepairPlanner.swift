@@ -70,8 +70,7 @@ public struct CrashRepairPlanner: Sendable {
     }
 
     public struct Plan: Equatable, Sendable {
-        /// The repairs, in order, that make the server match the log, provided that it completed the uncertain
-        /// transactions.
+        /// The ordered repairs that make the server match the log, if it completed the uncertain transactions.
         public var repairs: [Repair] = []
         /// Transactions whose effect can be neither verified nor repeated.
         public var uncertain: [GTID] = []

@@ -1,4 +1,3 @@
-/// An input to ``DatabaseRole``.
 public enum DatabaseEvent: RoleEvent, Sendable, Hashable {
     case leadership(LeadershipView)
     case finished(UInt64, DatabaseOutcome)
@@ -10,13 +9,11 @@ public enum DatabaseEvent: RoleEvent, Sendable, Hashable {
     case replicaStopped(reason: String)
     /// A commit completed without the quorum's ACK, because a waiting session was killed or semi-sync was disabled.
     case guaranteeBroken(reason: String)
-    /// The server's settings or replica channel no longer match its role. Repeating the steps into that role repairs
-    /// them.
+    /// The server's settings or replica channel no longer match its role. Re-entering the role repairs them.
     case deviated(reason: String)
     /// This node's log has diverged from the cluster's, because other members were forced to continue without it.
     case logDiverged(reason: String)
-    /// All of the database's transactions are in the committed log, so it can be inspected before this node has caught
-    /// up.
+    /// The committed log has all of the database's transactions, so inspection need not wait for catch-up.
     case foundInLog
     /// No member has a database that could be copied, so this one counts as complete although it is in doubt.
     case trusted
@@ -59,8 +56,7 @@ public enum DatabaseAction: Sendable, Hashable {
     case unfollow(through: LSN)
     /// Enables semi-sync, so that every commit waits for an ACK.
     case holdCommits
-    /// Connects as the server's semi-sync replica at the committed GTID, and verifies that commits wait for this
-    /// connection.
+    /// Connects as the server's semi-sync replica at the committed GTID, and verifies that commits wait for it.
     case attachCapture(term: Term)
     /// Turns `read_only` off.
     case openWrites
@@ -76,7 +72,6 @@ public enum DatabaseAction: Sendable, Hashable {
     case pause
 }
 
-/// The result of a ``DatabaseAction``.
 public enum DatabaseOutcome: Sendable, Hashable {
     case done
     case started(ServerStartOutcome)

@@ -94,8 +94,7 @@ public struct DatabaseRole: RoleMachine, RoleStateTracking, Hashable {
         enter(.promoting(.applying, term: term), .awaitApplied(through: noOp))
     }
 
-    /// Aborts a promotion. The server is fenced if semi-sync may be on; otherwise it is inspected to become a replica
-    /// again.
+    /// Fences the server if semi-sync may be on; otherwise inspects it to make it a replica again.
     private mutating func abandonPromotion(_ step: PromotionStep, _ reason: String) {
         note(.promotionFailed, reason)
         switch step {

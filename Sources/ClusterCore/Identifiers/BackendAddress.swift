@@ -14,7 +14,6 @@ public enum BackendAddress: Sendable, Hashable, CustomStringConvertible {
     }
 }
 
-/// Which session a KILL is for.
 public struct KillTargetQuery: Codable, Sendable {
     /// The connection id from a proxy's greeting, or the leader database's thread id as `CONNECTION_ID()` returns it.
     public var connection: UInt32

@@ -55,7 +55,6 @@ public struct Member: Sendable, Hashable, Codable {
     }
 }
 
-/// Why a member's role cannot be changed.
 public struct RoleChangeRefusal: Error, Hashable, Sendable {
     public let reason: String
 }

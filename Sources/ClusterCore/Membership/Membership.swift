@@ -5,8 +5,7 @@ public struct Membership: Sendable, Hashable, Codable {
     public private(set) var members: [Member]
     /// The most recently assigned node number; nil in memberships from older releases.
     private var lastNumber: NodeNumber?
-    /// The site whose members vote; all others are standby sites. If nil, each member keeps the role that it joined
-    /// with.
+    /// The site whose members vote; the others are standbys. If nil, members keep the roles that they joined with.
     public var primarySite: String?
     /// The witness whose vote lets a standby site take over automatically. If nil, site failover is manual.
     public var arbiter: NodeNumber?
@@ -33,7 +32,6 @@ public struct Membership: Sendable, Hashable, Codable {
 
     /// The members that count towards the quorum, including witnesses.
     public var voters: [Member] { members.filter(\.role.votes) }
-    /// The number of voters that form a majority.
     public var quorum: Int { voters.count / 2 + 1 }
 
     /// The same membership with `member` added, or put in the place of the one with its number.

@@ -48,7 +48,6 @@ public struct BatchDescriptor: Sendable, Hashable {
     }
 }
 
-/// Where a term's entries begin in a log.
 public struct TermRun: Sendable, Hashable {
     public var first: LSN
     public var term: Term
@@ -59,14 +58,12 @@ public struct TermRun: Sendable, Hashable {
     }
 }
 
-/// Why the arguments for a ``LogSummary`` are invalid.
 public enum LogSummaryError: Error, Hashable {
     /// The runs do not rise in LSN and term, or do not start right after the base, or lie beyond the last LSN.
     case runsOutOfOrder(base: LogPosition, runs: [TermRun], last: LSN)
 }
 
-/// The mapping from LSNs to terms, which is all that Raft knows of a log. Its size grows with the number of terms, not
-/// entries.
+/// Maps LSNs to terms, which is all that Raft knows of a log. Grows with the number of terms, not entries.
 public struct LogSummary: Sendable, Hashable {
     /// The entry before the first one kept; ``LogPosition/zero`` when nothing was ever removed.
     public private(set) var base: LogPosition

@@ -30,8 +30,7 @@ public struct PeerProgress: Sendable {
     var answeredHeartbeat: Instant?
     /// The peer's clock in its newest heartbeat reply: a lower bound of its current time.
     var clock: Instant?
-    /// The last matching LSN in the peer's latest heartbeat reply. If it stalls short of what was sent, appends were
-    /// lost.
+    /// The last matching LSN in the latest heartbeat reply. If it stalls short of what was sent, appends were lost.
     var received: LSN = .zero
     /// The commit index sent in the last append.
     var commitSent: LSN = .zero

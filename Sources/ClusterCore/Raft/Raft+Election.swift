@@ -278,7 +278,6 @@ extension Raft {
 
     // MARK: Leases
 
-    /// The maximum duration of a leader lease.
     public static let leaseMax = Duration.milliseconds(500)
 
     /// When the leader's lease expires; nil if no leader is known. Until then no other node acknowledges a write,

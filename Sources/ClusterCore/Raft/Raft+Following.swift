@@ -163,7 +163,6 @@ extension Raft {
 struct FollowerState: Sendable {
     /// The highest LSN known to match the current leader's log. Each term starts at ``Raft/sharedWithEveryLeader``.
     var matched: LSN
-    /// The highest commit index received from the leader.
     var leaderCommit: LSN = .zero
     /// The catch-up target for ``Raft/isSettled``: the leader's commit index when an entry of its term first committed
     /// locally.

@@ -223,8 +223,7 @@ extension Raft {
             return effects.note(.malformed(from: progress.peer, "it rejects \(prev) without valid term runs"))
         }
         if prev == progress.match, prev == progress.next.previous, prev > .zero {
-            // The peer denies entries that it acknowledged. Lowering its match index can only delay commits, which is
-            // safe.
+            // The peer denies entries that it acknowledged. A lower match index is safe: it only delays commits.
             leadership?.peers[index].match = .zero
             effects.note(.confirmedEntriesMissing(progress.peer, confirmed: prev, found: last))
         }

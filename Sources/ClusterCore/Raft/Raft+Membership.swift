@@ -96,7 +96,6 @@ extension Raft {
     }
 }
 
-/// A membership and the position of its log entry.
 public struct MembershipRecord: Sendable, Hashable, Codable {
     /// The membership entry's LSN and term. The term distinguishes a truncated entry from its replacement.
     public var position: LogPosition

@@ -64,8 +64,7 @@ extension Raft {
         return hosts.count > 1 && hosts.contains(node) ? (arbiter, hosts) : nil
     }
 
-    /// Whether the primary site seems alive. A campaigning voter counts, because it may have writes that no other site
-    /// has.
+    /// Whether the primary site seems alive. A campaigning voter counts: it may have writes that no other site has.
     private func hasPrimarySiteContact(_ now: Instant) -> Bool {
         let heard = max(follower.lastLeader ?? .zero, takeover.candidateHeardAt)
         return role == .leader || now.nanoseconds(since: heard) < timing.siteSilence

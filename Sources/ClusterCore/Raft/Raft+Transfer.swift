@@ -1,5 +1,4 @@
-/// Leadership transfer (thesis, section 3.10): stop proposals, wait for the target to catch up, then send it
-/// TimeoutNow.
+/// Leadership transfer (thesis, section 3.10): stop proposals, let the target catch up, then send it TimeoutNow.
 extension Raft {
     mutating func startTransfer(to wanted: NodeNumber?, _ now: Instant, _ effects: inout RaftEffects) {
         // A caretaker leader may have started the same transfer automatically. Its outcome answers this request too.

@@ -71,7 +71,6 @@ public struct Raft: Sendable {
     public var last: LSN { log.last }
     /// The effective membership: the last in the log, committed or not (thesis, section 4.1).
     public var membership: Membership { memberships.current }
-    /// The LSN of the entry that holds ``membership``.
     public var membershipLSN: LSN { memberships.lsn }
     /// The last membership known to be committed, and the uncommitted ones after it.
     public var membershipRecords: [MembershipRecord] { memberships.records }
@@ -89,7 +88,6 @@ public struct Raft: Sendable {
     /// committed entries. It leads only until a voter that can serve has caught up, and its database must stay
     /// read-only.
     public var isCaretaker: Bool { role == .leader && !canServe }
-    /// The target of the leadership transfer in progress.
     public var transferTarget: NodeNumber? { leadership?.transfer?.target }
 
     /// When the next ``RaftEvent/tick`` is due, unless another event comes first.

@@ -1,11 +1,9 @@
-/// An input to the Raft state machine.
 public enum RaftEvent: Sendable, Hashable {
     /// Runs Raft's timers. Due by ``Raft/nextDeadline``, and every 5 to 10 ms under load so that idle followers learn
     /// of commits.
     case tick
     case message(from: NodeNumber, RaftMessage)
-    /// The connection to the peer was replaced, so unacknowledged appends may be lost. The leader probes before sending
-    /// more.
+    /// The peer's connection was replaced, so unacknowledged appends may be lost. The leader probes first.
     case connectionReset(to: NodeNumber)
     /// The peer's connections closed and its port refuses new ones, as when its process exits. Its followers campaign
     /// without waiting for the election timeout. A firewall can look the same, so the new leader waits out the old

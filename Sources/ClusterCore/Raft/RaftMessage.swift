@@ -28,8 +28,7 @@ public struct VoteRequest: Sendable, Hashable {
     public var isPreVote: Bool
     /// The end of the candidate's log.
     public var last: LogPosition
-    /// Set for a leadership transfer or a forced election: voters then ignore that a leader is alive (thesis, section
-    /// 4.2.3).
+    /// Set for a leadership transfer or forced election: voters then ignore a live leader (thesis, section 4.2.3).
     public var overridesLeader: Bool
 
     public init(round: Term, isPreVote: Bool, last: LogPosition, overridesLeader: Bool) {
@@ -40,13 +39,11 @@ public struct VoteRequest: Sendable, Hashable {
     }
 }
 
-/// Why a vote was not given.
 public enum VoteRefusal: UInt8, Sendable, Hashable, CaseIterable {
     /// The voter heard from a leader within the minimal election timeout, or leads itself.
     case leaderIsAlive = 1
     /// The candidate's log ends before the voter's.
     case logIsBehind = 2
-    /// The voter already voted for another candidate in that term.
     case votedForAnother = 3
     /// The voter has seen a later term.
     case termIsOver = 4
@@ -120,8 +117,7 @@ public struct AppendReply: Sendable, Hashable {
 /// The leader's periodic message, which prevents elections and carries the commit index.
 public struct Heartbeat: Sendable, Hashable {
     public var term: Term
-    /// The leader's commit index, even if it is beyond the follower's log, so that the follower knows its lag
-    /// (``Raft/isSettled``).
+    /// The leader's commit index, even beyond the follower's log, which shows it its lag (``Raft/isSettled``).
     public var commit: LSN
     /// The leader's clock at sending, echoed in the reply.
     public var sentAt: Instant
@@ -146,8 +142,7 @@ public struct HeartbeatReply: Sendable, Hashable {
     public var received: LSN
     /// Whether the follower's database could serve, were it to take over.
     public var mayLead: Bool
-    /// The follower's clock at sending, the basis of ``Heartbeat/trustedUntil``. Nil if the leader runs an older
-    /// release.
+    /// The follower's clock at sending, the basis of ``Heartbeat/trustedUntil``. Nil for an older release's leader.
     public var clock: Instant?
 
     public init(

@@ -1,4 +1,3 @@
-/// A node's current role in Raft.
 public enum RaftRole: String, Sendable, Hashable, Codable {
     case follower
     /// The node is running a pre-vote to learn whether it could win an election.
@@ -7,7 +6,6 @@ public enum RaftRole: String, Sendable, Hashable, Codable {
     case leader
 }
 
-/// Why a node's role changed.
 public enum RoleChangeReason: Sendable, Hashable {
     /// No leader made contact within the election timeout.
     case electionTimeout
@@ -113,7 +111,6 @@ public enum RaftNotice: Sendable, Hashable {
     case malformed(from: NodeNumber, String)
 }
 
-/// Why Raft rejected a proposal.
 public enum ProposeError: Error, Hashable {
     /// This node is not the leader. `hint` is the leader, if known.
     case notLeader(hint: NodeNumber?)

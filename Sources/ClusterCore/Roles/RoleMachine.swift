@@ -14,7 +14,6 @@ public protocol RoleMachine: Sendable {
     mutating func handle(_ event: Event) -> Effects
 }
 
-/// The events that every ``RoleMachine`` accepts.
 public protocol RoleEvent: Sendable {
     associatedtype Outcome: Sendable
 

@@ -6,7 +6,6 @@ import NIOCore
 import ReplicatedLog
 import WANLink
 
-/// Values that are derived from the settings.
 extension Configuration {
     /// A managed server's socket, or the one to use for an attached server; nil when that is reached by TCP.
     package var socketPath: String? {
@@ -166,7 +165,6 @@ extension Configuration {
 }
 
 extension PeerAddress {
-    /// Whether this is a wildcard address, which listens on all interfaces.
     package var isWildcard: Bool { host == "0.0.0.0" || host == "::" || host == "*" }
 
     /// The address with a wildcard host replaced by loopback of the same family.

@@ -18,7 +18,6 @@ package struct TLSFiles: Sendable, Equatable {
     package var issued: String { folder + "/issued" }
     package var folder: String { URL(fileURLWithPath: ca).deletingLastPathComponent().path }
 
-    /// Uses the default TLS file names in `folder`.
     package init(folder: String) {
         ca = folder + "/ca.pem"
         certificate = folder + "/node.pem"
@@ -53,8 +52,7 @@ extension Configuration {
             || FileManager.default.fileExists(atPath: tlsFiles.certificate)
     }
 
-    /// The error message if `node.bind_address` is on a network although certificates are required and missing;
-    /// otherwise nil.
+    /// The error message if `node.bind_address` is on a network without the required certificates, or nil.
     package var bindingProblem: String? {
         guard tls.required, !usesTLS, let bind = PeerAddress(node.bindAddress), !bind.isLoopback, !bind.isWildcard
         else {
@@ -75,8 +73,7 @@ extension Configuration {
         return api.tls ? (tlsFiles.certificate, tlsFiles.privateKey) : nil
     }
 
-    /// The API's Unix socket, for commands and members. Nil if the API is disabled, or the path is too long for a
-    /// socket.
+    /// The Unix socket for commands and members. Nil if the API is disabled or the path is too long.
     package var apiSocket: String? {
         let path = node.dataDirectory + "/run/api.sock"
         return api.enabled && path.utf8.count < 104 ? path : nil

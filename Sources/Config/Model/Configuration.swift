@@ -32,7 +32,6 @@ package struct Configuration: Sendable, Equatable {
 
     package init() {}
 
-    /// Whether the configuration is for a cluster member or for a standalone proxy.
     package enum ProcessKind: Sendable { case node, proxy }
 
     package struct Node: Sendable, Equatable {

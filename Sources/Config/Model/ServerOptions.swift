@@ -37,8 +37,7 @@ package struct ServerPaths: Sendable {
     package var marker: String { "--defaults-file=" + optionFile }
 }
 
-/// Generates a managed server's option file. The options that the guarantees need come last, and so override the
-/// user's.
+/// Generates a managed server's option file. Options that the guarantees need come last, overriding the user's.
 package struct ServerOptions: Sendable {
     package var paths: ServerPaths
     package var number: NodeNumber
@@ -84,8 +83,7 @@ package struct ServerOptions: Sendable {
         }
     }
 
-    /// The server options that the guarantees depend on. `wolfscale validate` prints their reasons for attached
-    /// servers.
+    /// The options that the guarantees need. `wolfscale validate` prints their reasons for attached servers.
     package static let guarantee: [(option: String, value: String, reason: String)] = [
         ("log_bin", "binlog", "the binlog is what is replicated"),
         ("binlog_format", "ROW", "statements may give other rows elsewhere"),
@@ -136,7 +134,6 @@ package struct ServerOptions: Sendable {
         return "SET GLOBAL binlog_expire_logs_seconds = 86400"
     }
 
-    /// The text of the option file.
     package func render() -> String {
         var lines = [
             "# Written by wolfscale at every start of the server; edit database.server_options instead.",

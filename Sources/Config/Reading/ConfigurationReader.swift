@@ -233,8 +233,7 @@ extension SettingValue {
     }
 }
 
-/// Finds the line numbers of keys in a TOML file, which the parser does not report. Handles only `key = value` under
-/// `[section]`.
+/// Finds the line numbers of keys, which the parser omits. Handles only `key = value` under `[section]`.
 struct TOMLLineIndex {
     private var found: [String: [Int]] = [:]
 
@@ -259,10 +258,8 @@ struct TOMLLineIndex {
     }
 }
 
-/// Finds the "did you mean" suggestion for a misspelt word.
 package enum SpellingSuggestion {
-    /// The candidate with the smallest edit distance, if that is small enough for a typo: up to 2, or a third of the
-    /// length.
+    /// The nearest candidate, if its edit distance suggests a typo: up to 2, or a third of the length.
     package static func of(_ word: String, in candidates: some Sequence<String>) -> String? {
         let nearest = candidates.map { (word: $0, distance: distance(word, $0)) }
             .min { ($0.distance, $0.word) < ($1.distance, $1.word) }

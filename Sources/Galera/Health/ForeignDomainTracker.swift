@@ -25,8 +25,7 @@ struct ForeignDomainTracker {
     /// How far the other site may lag if it replicates from the same server itself.
     static let lagMax = Duration.seconds(10)
 
-    /// The position that all `nodes` have reached in the domains that belong neither to a bridged cluster nor to one
-    /// node.
+    /// The position that all `nodes` have reached in the domains that are neither bridged nor node-local.
     static func held(by nodes: [GaleraObservation], clusters: Set<UInt32>) -> GTIDPosition {
         let local = Set(nodes.map(\.localDomain))
         let positions = nodes.map(\.binlogPosition)

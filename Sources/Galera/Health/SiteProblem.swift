@@ -20,7 +20,6 @@ struct SiteProblem: Sendable, Equatable {
         var isSource: Bool
         /// Why no Galera node can be used; nil when one can.
         var noNodeReason: String?
-        /// Whether some nodes run outside a primary component.
         var hasNonPrimaryNode = false
         /// Whether some node takes writes.
         var isWritable = true

@@ -7,8 +7,7 @@ import Probes
 import Replication
 import WANLink
 
-/// Serves copies of this site's data to the other sites. Keeps one copy for each, so that it can resume after an
-/// outage.
+/// Serves copies of this site's data. Keeps one for each other site, so that it can resume after an outage.
 @NodeLoop
 final class SiteCopyServer: BridgeComponent {
     let bridge: BridgeDriver

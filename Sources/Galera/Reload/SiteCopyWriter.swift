@@ -222,8 +222,7 @@ private final class PerNodeWriter: Sendable {
 enum PreservedAccounts {
     private static let table = "mysql.wolfscale_kept_accounts"
 
-    /// Reads the names of the preserved accounts, in the form of ``GrantTables/objects``. Empty if the site was never
-    /// reloaded.
+    /// The preserved accounts' names, as in ``GrantTables/objects``. Empty if the site was never reloaded.
     static func read(_ session: SQLSession) throws(SQLError) -> [String] {
         try session.rowsIfTableExists("SELECT name FROM \(table)")?.compactMap { $0[0] } ?? []
     }

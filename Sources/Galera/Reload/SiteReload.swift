@@ -79,8 +79,7 @@ final class SiteReload: BridgeComponent {
 
     // MARK: Starting a reload
 
-    /// Starts a needed reload automatically if nothing can be lost: the site is empty, or a reload was interrupted.
-    /// Called periodically.
+    /// Called periodically. Starts a reload only if nothing can be lost: the site is empty or partly reloaded.
     func runIfNeeded() {
         if cluster.isLeftBehind, case .following = site.state {
             let reason = "the log no longer reaches back to what this site has. Run `wolfscale bridge reload` here"

@@ -97,8 +97,7 @@ struct SiteReloadTarget {
         bridge.channel.holder = nil
     }
 
-    /// Writes the marker of an unfinished reload, with a GTID above `sequence`, the log's last one in this cluster's
-    /// domain.
+    /// Writes the reload marker with a GTID above `sequence`, the log's last one in this cluster's domain.
     func begin(above sequence: UInt64) async throws {
         try await endpoint.control.query(
             "CREATE TABLE IF NOT EXISTS \(IncompleteReloadMarker.table) (id TINYINT PRIMARY KEY, mark CHAR(36)) ENGINE=InnoDB"
@@ -122,8 +121,7 @@ struct SiteReloadTarget {
             stateID: stateID, domain: domain, baseline: "", accepted: state.description)
     }
 
-    /// Predicts the GTID of the transaction that will remove the reload marker. It is the next one, because the site is
-    /// fenced.
+    /// The GTID that the removal of the reload marker will get: the next one, because the site is fenced.
     func lastWrite() async throws -> GTID {
         let number = try await write("REPLACE INTO \(IncompleteReloadMarker.table) VALUES (1, UUID())", above: 0)
         let seen = try await endpoint.observe(inSync: true)

@@ -199,7 +199,6 @@ extension Configuration {
     var galeraAddresses: [PeerAddress] { galera.endpoints.map { PeerAddress(host: $0.host, port: $0.port) } }
 }
 
-/// A setting that a bridge needs on each Galera node.
 struct GaleraSetting {
     var name: String
     var value: String

@@ -145,7 +145,6 @@ enum IncompleteReloadMarker {
     static let unfinished =
         "this site holds only a part of the other site's data. Run `wolfscale bridge reload` here if loading does not resume automatically"
 
-    /// The marker table, which has a row while a reload is incomplete.
     static let table = "mysql.wolfscale_reload"
 
     @NodeLoop static func isUnfinished(at endpoint: SiteEndpoint) async throws(SQLError) -> Bool {

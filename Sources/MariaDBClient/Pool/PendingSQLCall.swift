@@ -15,8 +15,7 @@ final class PendingSQLCall<Value: Sendable>: Sendable {
     }
     private let state = Mutex(State())
 
-    /// Called by the SQL thread before it starts the work. False means that the caller gave up, and nothing may be
-    /// executed.
+    /// Called by the SQL thread before the work. False if the caller gave up, so that nothing may be executed.
     func begin() -> Bool {
         state.withLock { state in
             guard case .queued = state.phase else { return false }
@@ -55,8 +54,7 @@ final class PendingSQLCall<Value: Sendable>: Sendable {
                         queued: SQLError(kind: .busy, message: "no SQL session became free within \(deadline)"),
                         running: SQLError(kind: .timeout, message: "nothing within \(deadline)"))
                 } catch {
-                    // The timer was cancelled: the result came first, or the caller's own cancellation settles the
-                    // call.
+                    // The timer was cancelled: the result or the caller's cancellation settles the call.
                 }
             }
             let result = await self.settled()

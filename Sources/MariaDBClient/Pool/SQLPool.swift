@@ -133,8 +133,7 @@ public final class SQLRunner: Sendable {
     /// The default deadline for calls that specify none.
     public let deadline: Duration
 
-    /// - Parameter keepsTransactions: If true, an open transaction continues in the next call instead of being rolled
-    ///   back.
+    /// - Parameter keepsTransactions: If true, an open transaction continues in the next call, without a rollback.
     public init(
         _ configuration: SQLConfiguration, deadline: Duration = .seconds(5), name: String = "sql-runner",
         keepsTransactions: Bool = false

@@ -110,8 +110,7 @@ final class SessionThreads: @unchecked Sendable {
         if let session { drop(session, of: number) }
     }
 
-    /// Blocks until there is work, or returns nil if the thread must exit. Closes an idle session that a reset has
-    /// outdated.
+    /// Blocks until there is work; nil if the thread must exit. Closes an idle session that a reset has outdated.
     private func next(closing session: SQLSession?, of sessionGeneration: Int) -> (WorkItem, Int)? {
         condition.withLock {
             idle += 1

@@ -13,7 +13,6 @@ public struct SQLConfiguration: Sendable, Hashable {
         }
     }
 
-    /// The TLS options of a TCP connection to MariaDB.
     public struct TLS: Sendable, Hashable {
         /// A PEM file of trusted CAs; nil accepts the server's certificate as presented.
         public var authorities: String?

@@ -49,7 +49,6 @@ public final class SQLSession: @unchecked Sendable {
     /// Whether the next statement can be tried: open, never lost, and the server has not hung up. Costs one system call.
     public var isUsable: Bool { handle != nil && !isLost && socket.isAlive }
 
-    /// Whether a transaction is open.
     public var isInTransaction: Bool {
         handle.map { $0.pointee.server_status & UInt32(SERVER_STATUS_IN_TRANS) != 0 } ?? false
     }
@@ -176,8 +175,7 @@ final class SessionSocket: Sendable {
         }
     }
 
-    /// Whether an idle connection is still alive. The server sends nothing unsolicited, so readable data means a
-    /// disconnect.
+    /// Whether an idle connection is alive. The server sends nothing unsolicited, so readable data is a disconnect.
     var isAlive: Bool {
         descriptor.withLock { descriptor in
             guard descriptor >= 0 else { return false }

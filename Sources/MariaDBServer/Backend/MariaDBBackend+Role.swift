@@ -53,8 +53,7 @@ extension MariaDBBackend: RoleExecutor {
         case .rebuild:
             driver.inspector.comparedThrough = nil
             try await rebuild.replaceDatabase(stop: driver.shutDown)
-            // Clear the replica checkpoint only after the rebuild. Until then it is the only evidence of skipped
-            // transactions.
+            // Until the rebuild is done, the replica checkpoint is the only evidence of skipped transactions.
             driver.inspector.skips.replicaCheckpoint = nil
             try await driver.health.forgetOldFiles()
         case .pause: try await clock.sleep(for: timeouts.retry)
@@ -163,8 +162,7 @@ extension MariaDBBackend {
         handle(.stepDown(target: next))
     }
 
-    /// Resigns if this node's disk is full. Its waiting commits cannot be drained, so the server is fenced as in a
-    /// failover.
+    /// Waiting commits cannot be drained on a full disk, so the server is fenced as in a failover.
     private func resignWhenDiskIsFull() {
         guard flow.mustResign(clock.now), !cluster.isPaused, cluster.isLeader,
             cluster.transferTarget == nil, let successor = leadership.successor,

@@ -9,8 +9,7 @@ import ReplicatedLog
 import Replication
 import Verification
 
-/// Reports the database's state: why it is unhealthy, what the agent is doing about it, and what an administrator can
-/// do.
+/// Reports why the database is unhealthy, what the agent is doing about it, and what an administrator can do.
 extension MariaDBBackend {
     package var state: ServingState {
         let follows = role.state == .replica || role.state == .recovering
@@ -40,8 +39,7 @@ extension MariaDBBackend {
     }
 
     package var health: Health {
-        // Reaching `max_connections` is no failure here, or a load balancer would remove the only writable host for
-        // being busy.
+        // Reaching `max_connections` is no failure, or a load balancer would remove the only writable host.
         if let problem = fault { return .failing(reason: problem.reason) }
         return !isPrimary && cluster.isLeader ? .failing(reason: "being promoted") : .ok
     }

@@ -16,8 +16,7 @@ import Replication
 import Verification
 import WANLink
 
-/// The backend of a member with one MariaDB server: connects its role changes, health checks, rebuilds and
-/// verifications to the node.
+/// Connects one MariaDB server's role changes, health checks, rebuilds and verifications to the node.
 @NodeLoop
 package final class MariaDBBackend: DatabaseBackend, DatabaseComponent {
     package let environment: NodeEnvironment
@@ -138,8 +137,7 @@ package final class MariaDBBackend: DatabaseBackend, DatabaseComponent {
 
     package func logAbandoned(_ export: OrphanExport) {
         driver.exporter.latest = export
-        // Once the log is cut, only this flag keeps the database from being replaced without an administrator's
-        // consent.
+        // Once the log is cut, only this flag makes a rebuild need an administrator's consent.
         records.flags.insert(.hasAbandonedWrites)
     }
 

@@ -38,8 +38,7 @@ package struct CopyHeader: Codable, Equatable, Sendable {
 }
 
 package struct CopyTrailer: Codable, Equatable, Sendable {
-    /// Whether the donor was the primary. The copy's position is then in its binlog info file, otherwise in
-    /// `gtid_slave_pos`.
+    /// A copy of a primary has its position in the binlog info file; any other has it in `gtid_slave_pos`.
     var wasPrimary: Bool
     /// Tables that have no data file at the donor either; nil if that is not known.
     var withoutData: [String]?

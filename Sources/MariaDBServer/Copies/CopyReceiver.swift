@@ -134,8 +134,7 @@ package struct CopyReceiver: Sendable {
         throw CopyError("the copy does not record its GTID position")
     }
 
-    /// Syncs the copy to disk, then marks it as complete. The server that starts on it adopts the position in the
-    /// marker.
+    /// Syncs the copy, then marks it as complete. The server that starts on it adopts the marker's position.
     package static func mark(_ directory: String, as mark: PositionMarker) throws {
         try DurableFile.syncFileSystem(of: directory)
         try DurableFile.write(mark.text, to: "\(directory)/\(markName)")

@@ -14,8 +14,7 @@ final class DatabaseDriver: DatabaseComponent, LogApplier {
     let health: DatabaseHealth
     /// The monitor of the latest server process. Each start creates a new one.
     private(set) var monitor: DatabaseMonitor?
-    /// Whether this agent found the server running as a primary: commits may wait in it for an ACK that an earlier
-    /// agent owed.
+    /// Whether the server was adopted as a primary, so its commits may still wait for an earlier agent's ACK.
     var owesAcknowledgement = false
 
     /// Blocks all writes on a leader that steps down, from its last transaction until it follows.

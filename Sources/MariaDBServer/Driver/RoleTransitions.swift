@@ -44,8 +44,7 @@ final class RoleTransitions: DriverComponent {
                 throw ServerControlError.wrongState("the replica channel: \(error)")
             }
             let now = try await control.observe().slavePosition
-            // A client's open transaction or lock can hold up the replica channel, and with it all writes of the
-            // cluster.
+            // A client's transaction or lock can block the replica channel, and so all cluster writes.
             if now == last, try await control.runner.run(DatabaseProbe.applierWaitsForLock) {
                 logger.notice(
                     "disconnecting this follower's clients: their locks keep it from taking over as leader")
@@ -70,8 +69,7 @@ final class RoleTransitions: DriverComponent {
             try await control.logPlaceholders(through: target, after: held.binlogPosition)
             held = try await control.observe()
         }
-        // The binlog must end exactly at the log's position. Anything else would be a local write in place of a logged
-        // one.
+        // Unless the binlog ends exactly at the log's position, a local write has displaced a logged one.
         guard held.slavePosition.covers(target), held.binlogPosition == target else {
             throw ServerControlError.wrongState(
                 "the database's position differs from the log's: log \(target), applied \(held.slavePosition), binlog \(held.binlogPosition)"
@@ -133,8 +131,7 @@ final class RoleTransitions: DriverComponent {
         }
     }
 
-    /// The binlog coordinates of the last committed transaction that this server wrote, if its binlog still has it
-    /// there.
+    /// The coordinates of this server's last own committed transaction, if its binlog still has it there.
     private func lastOwnTransaction(through lsn: LSN) async throws -> SourcePosition? {
         let own = serverID
         let found = try await readLog { log -> (source: SourcePosition, end: [UInt8])? in

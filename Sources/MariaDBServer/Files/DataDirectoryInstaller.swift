@@ -29,13 +29,11 @@ package struct DataDirectoryInstaller {
         var arguments = [
             "--no-defaults", "--datadir=\(directory)", "--auth-root-authentication-method=socket",
             "--auth-root-socket-user=root",
-            // Use a private tmpdir: a starting server deletes all temporary tables there, including those of other
-            // servers.
+            // A starting server deletes all temporary tables in its tmpdir, even those of other servers.
             "--tmpdir=\(temporary)",
             "--skip-test-db", "--skip-name-resolve",
         ]
-        // Without `--rpm`, `--user` also takes over the host's PAM helper, which breaks PAM logins at other servers on
-        // the host.
+        // Without `--rpm`, `--user` takes over the host's PAM helper, which breaks other servers' PAM logins.
         if let user = options.user { arguments += ["--user=\(user)", "--rpm"] }
         try ServerProgram.run(
             try ServerProgram.require("mariadb-install-db"), arguments + Self.fileFormatOptions(options.extra))

@@ -3,15 +3,13 @@ import Glibc
 import Platform
 import Synchronization
 
-/// Follows a server's error log, the only place where MariaDB reports damage that a client or a background thread ran
-/// into.
+/// Only the error log reports the damage that a MariaDB client or background thread runs into.
 package final class ErrorLog: Sendable {
     enum LoggedProblem: Equatable, Sendable {
         /// The server could not create its next binary log, and commits without one.
         case binlogClosed
         case damage(CorruptObject)
-        /// The server could not load this `.frm` file. It also reports that for intact files, so it is no proof of
-        /// damage.
+        /// The server could not load this `.frm` file. That is no proof of damage: it happens to intact files too.
         case unloadedDefinition(file: String)
     }
 
@@ -119,8 +117,7 @@ struct CorruptObjectList: Sendable {
     /// Objects for whose damage the database was replaced, and when that damage was last seen.
     private(set) var replacedFor: [String: Date]
 
-    /// Damage that has not been seen for this long counts as fixed; otherwise the daily verification would have found
-    /// it.
+    /// Damage not seen for this long counts as fixed, or the daily verification would have found it.
     private static let lifetime: TimeInterval = 25 * 3_600
     /// Damage that returns within this time came with the copy, so another copy would not help.
     private static let recurrence: TimeInterval = 7 * 86_400

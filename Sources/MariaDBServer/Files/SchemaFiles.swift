@@ -28,8 +28,7 @@ package final class SchemaFiles: Sendable {
                 let paths = isNew(folder) ? unsyncedFiles(in: folder) + [folder] : [folder + "/db.opt"]
                 for path in paths where isNew(path) {
                     do { try DurableFile.sync(path) } catch {
-                        // Ignore a file that was dropped meanwhile, or that the agent cannot read and so is not the
-                        // server's.
+                        // Ignore a file that was just dropped, or is unreadable and so not the server's.
                         if access(path, R_OK) == 0 { throw error }
                     }
                 }

@@ -146,8 +146,7 @@ final class DatabaseHealth: DatabaseComponent {
             case .unloadedDefinition(let file):
                 let files = server.schemaFiles
                 if let damage = try await threads.runIfActive({ files?.damage(ofDefinition: file) }) { found(damage) }
-            // The monitor queries a running server's binlog directly. A server that has exited may have been the
-            // primary.
+            // The monitor checks a running server's binlog. One that has exited may have been the primary.
             case .binlogClosed:
                 if role.state == .starting { inspector.binlogFailure = inspector.binlogFailure ?? .onPrimary }
             }

@@ -120,8 +120,7 @@ final class DatabaseMonitor: DatabaseComponent {
             var seen = try DatabaseProbe.observe(session)
             var names = known
             let values = try DatabaseProbe.values(session, &names)
-            // Maintenance can block while commits wait: `CREATE USER` waits for its quorum with the account table
-            // locked.
+            // Maintenance can block: `CREATE USER` waits for its quorum with the account table locked.
             let outcome =
                 upkeepWorked || seen.semiSync.waitingSessions == 0
                 ? PluginAndAccountMaintenance.MaintenanceResult(account, loading: wanted, session) : nil

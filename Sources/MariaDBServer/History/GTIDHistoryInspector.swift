@@ -108,8 +108,7 @@ final class GTIDHistoryInspector: DatabaseComponent {
         let found: HistoryComparison = try await readLog { log in
             let orphans = try (seen.binlogState.gtids + seen.slavePosition.gtids).filter { try !log.contains($0) }
             for gtid in seen.binlogState.gtids {
-                // A transaction that is in the log but not yet known to be committed will soon be decided, so fail and
-                // retry.
+                // A logged transaction that is not known to be committed is decided soon, so retry.
                 if let lsn = try log.locate(gtid), lsn > committed {
                     throw ServerControlError.wrongState("\(gtid) is in the log, and not known to be committed yet")
                 }

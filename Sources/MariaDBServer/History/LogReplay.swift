@@ -8,8 +8,7 @@ import Platform
 import Reconciler
 import ReplicatedLog
 
-/// Replays transactions from the log on a server that may have lost them in a crash. Binary logging is off, because the
-/// binlog already contains them.
+/// Replays from the log what a server may have lost in a crash. Binary logging is off: the binlog already has it.
 struct LogReplay: Sendable {
     let server: SQLConfiguration
     let log: Log
@@ -47,8 +46,7 @@ struct LogReplay: Sendable {
                 group.append(ReplayedTransaction(gtid: gtid, tables: sequences))
             case .prepare(let gtid):
                 try apply(group)
-                // XA PREPARE gets its own session, which can run nothing afterwards. The prepared branch outlives the
-                // session.
+                // XA PREPARE makes its session unusable, so it gets its own. The branch outlives it.
                 try apply([ReplayedTransaction(gtid: gtid)])
                 group = []
             case .end(let branch, let commits):

@@ -19,7 +19,6 @@ final class LostChangeRecovery: DatabaseComponent {
     let database: LocalDatabase
     /// Whether the server's binlog may contain transactions whose changes a crash has lost.
     var mayLackChanges = true
-    /// Whether the running server is the first to start on a copy.
     var hasStartedOnCopy = false
 
     init(_ database: LocalDatabase) { self.database = database }
@@ -46,8 +45,7 @@ final class LostChangeRecovery: DatabaseComponent {
             let found = try await control.observeEffects(doubt.changes)
             let plan = doubt.changes.plan(found)
             guard plan.uncertain.isEmpty || isTrusted else {
-                // A primary confirms such a statement only once it is on its disk, so the author has lost no confirmed
-                // write.
+                // A primary syncs such a statement before confirming it, so the author lost no confirmed write.
                 let isAuthor = plan.uncertain.allSatisfy { $0.server == serverID }
                 return (
                     isAuthor ? .unconfirmedWrites : .missingWrites,

@@ -108,8 +108,7 @@ final class OrphanExporter: DatabaseComponent {
         do { files = try await OrphanBinlogDumper.read(configuration, to: directory) } catch let error
             as BinlogSourceError
         {
-            // The server may lack the start GTID, because an orphan took its sequence number. Read its whole binlog
-            // then.
+            // Read the whole binlog if an orphan took the start GTID's sequence number.
             guard [.positionPurged, .positionUnknown, .positionDiverged].contains(error.code) else { throw error }
             configuration.start = GTIDPosition()
             files = try await OrphanBinlogDumper.read(configuration, to: directory)

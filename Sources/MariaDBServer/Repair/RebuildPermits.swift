@@ -12,8 +12,7 @@ import Replication
 @NodeLoop
 package final class RebuildPermits: NodeComponent {
     package let environment: NodeEnvironment
-    /// When each member was permitted to rebuild. A grant covers the time until the member reports that it is
-    /// rebuilding.
+    /// When each member was permitted to rebuild. A grant lasts until the member reports its rebuild.
     private var grants: [NodeNumber: ClusterCore.Instant] = [:]
     /// Requests that their members have not acknowledged yet.
     private var pending: [NodeNumber: (id: UInt32, message: ByteBuffer, expiry: ClusterCore.Instant)] = [:]
@@ -24,8 +23,7 @@ package final class RebuildPermits: NodeComponent {
 
     package init(_ environment: NodeEnvironment) { self.environment = environment }
 
-    /// Whether a new member should start from a copy. The log holds every change, so it may be many times larger than
-    /// the data.
+    /// Whether a new member should start from a copy: the log of all changes may be far larger than the data.
     package func isCopyQuicker() async -> Bool {
         let logBytes = cluster.log.bytes(after: .zero)
         guard configuration.database.managed, RebuildPolicy.isCopyQuicker(logBytes: logBytes, dataBytes: 0) else {

@@ -24,8 +24,7 @@ enum RebuildPolicy {
         case ask(reason: String)
     }
 
-    /// - Parameter isWanted: Whether the rebuild was requested explicitly, which skips the checks that need an
-    ///   administrator.
+    /// - Parameter isWanted: True for an explicit request, which skips the checks that need an administrator.
     static func decide(_ asking: NodeNumber, isWanted: Bool, _ databases: [Database]) -> Decision {
         let others = databases.filter { $0.number != asking }
         if let busy = others.first(where: \.isRebuilding) {
@@ -74,8 +73,7 @@ enum RebuildPolicy {
 
         private var rank: (Int, Int, UInt64) { (isPrimary ? 1 : 0, isNear ? 0 : 1, entriesBehind) }
 
-        /// - Parameter failed: The donors that have failed, the latest last. When all have failed, they are retried in
-        ///   turn.
+        /// - Parameter failed: The failed donors, the latest last. When all have failed, they are retried in turn.
         static func best(_ donors: [Donor], failed: [NodeNumber]) -> NodeNumber? {
             let untried = donors.filter { !failed.contains($0.number) }
             return untried.min { $0.rank < $1.rank }?.number ?? failed.first(where: donors.map(\.number).contains)

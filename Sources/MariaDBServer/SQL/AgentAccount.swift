@@ -49,8 +49,7 @@ package struct AgentAccount: Sendable {
         ]
     }
 
-    /// Recreates the account if it was dropped or changed. An open session keeps its privileges, but a new one could
-    /// not log in.
+    /// Recreates a dropped or changed account. Open sessions keep their privileges, but new ones could not log in.
     func restore(_ session: SQLSession) throws(SQLError) {
         let found = try session.execute(
             """

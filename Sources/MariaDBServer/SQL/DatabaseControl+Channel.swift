@@ -4,8 +4,7 @@ import Probes
 
 /// Sets up the replica channel, through which the server applies the log, and resets the replica's position.
 extension DatabaseControl {
-    /// Stops and removes the replica channel.
-    /// - Returns: the state of the database without it.
+    /// Stops and removes the replica channel, and returns the database's resulting state.
     func removeChannel() async throws -> DatabaseObservation {
         try await runner.run(deadline: .seconds(30)) { session throws(SQLError) in
             try Self.installMissingEngine(session)
@@ -34,8 +33,7 @@ extension DatabaseControl {
             }
             try Self.applySettings(.replica, serverID: serverID, session)
             if !held.isEmpty, try DatabaseProbe.observe(session).binlogState.gtids.isEmpty {
-                // Restore the binlog state after a RESET MASTER. A server without a GTID history could never be
-                // promoted.
+                // Restore the binlog state after RESET MASTER, because promotion needs a GTID history.
                 try session.query("SET GLOBAL gtid_binlog_state = '\(held)'")
             }
             try session.query(
@@ -56,8 +54,7 @@ extension DatabaseControl {
     static func start(at position: GTIDPosition, _ session: SQLSession) throws(SQLError) -> UInt64 {
         var starts: UInt64 = 0
         while true {
-            // With several GTID domains the server refuses to set `sql_slave_skip_counter`, even to 0, and skips
-            // nothing.
+            // With several GTID domains, `sql_slave_skip_counter` skips nothing and cannot be set, even to 0.
             if try session.query("SELECT @@global.sql_slave_skip_counter").scalar != "0" {
                 try session.query("SET GLOBAL sql_slave_skip_counter = 0")
             }
@@ -67,8 +64,7 @@ extension DatabaseControl {
             // would not.
             let channel = try DatabaseProbe.replicaChannels(session).first { $0.name.isEmpty }
             let isThere = try DatabaseProbe.observe(session).slavePosition == position
-            // The I/O thread will request the position that was set when START SLAVE began, even if it has changed
-            // since.
+            // The I/O thread requests the position as of START SLAVE, even if it has changed since.
             let beginsThere = channel?.receivedPosition == position
             if isThere, beginsThere, try session.query("SELECT @@global.sql_slave_skip_counter").scalar == "0" { break }
             try session.query("STOP SLAVE SQL_THREAD")

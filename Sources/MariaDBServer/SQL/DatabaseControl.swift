@@ -53,8 +53,7 @@ package struct DatabaseControl: Sendable {
         }
     }
 
-    /// Sets the global variables that `role` requires, except a primary's `read_only`, which is the last step of a
-    /// promotion.
+    /// Sets the global variables that `role` requires, except a primary's `read_only`, which a promotion sets last.
     static func applySettings(
         _ role: ServerRoleRequirements.ServerRole, serverID: UInt32,
         and more: [ServerRoleRequirements.RequiredVariable] = [],

@@ -1,6 +1,5 @@
 import MariaDBClient
 
-/// Flushes the dirty pages of InnoDB's buffer pool.
 enum DirtyPageFlusher {
     private static let fewEnough = 10
 

@@ -35,7 +35,6 @@ package enum ServerRoleRequirements {
         }
     }
 
-    /// The server state that one poll has collected.
     struct PolledState: Sendable {
         var observation: DatabaseObservation
         /// The values of the checked global variables, without those that the server lacks.
@@ -60,15 +59,13 @@ package enum ServerRoleRequirements {
 
     /// The settings that both primaries and replicas need.
     static let common = [
-        // With two-phase ALTER TABLE, a follower would wait forever for the second phase if the leader died after the
-        // first.
+        // Followers would wait forever if the leader died between the two phases of an ALTER TABLE.
         RequiredVariable(name: "binlog_alter_two_phase", value: "OFF", isOptional: true),
         RequiredVariable(name: "binlog_checksum", value: "CRC32"),
         RequiredVariable(name: "binlog_format", value: "ROW"),
         RequiredVariable(name: "gtid_domain_id", value: "0"), RequiredVariable(name: "gtid_strict_mode", value: "ON"),
         RequiredVariable(name: "innodb_flush_log_at_trx_commit", value: "1"),
-        // DDL statements are rewritten for followers, which needs their plain text. The log and the links compress
-        // anyway.
+        // Rewriting DDL for followers needs its plain text. The log and the links compress anyway.
         RequiredVariable(name: "log_bin_compress", value: "OFF"),
         RequiredVariable(name: "log_bin_trust_function_creators", value: "ON"),
         RequiredVariable(name: "rpl_semi_sync_master_timeout", value: "18446744073709551615"),

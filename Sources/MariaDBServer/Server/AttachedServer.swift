@@ -11,8 +11,7 @@ import Probes
 /// configured `/bin/sh` commands, and checks its settings before using it.
 package struct AttachedServer: DatabaseServer, RunningServer {
     package let administration: SQLConfiguration
-    /// The node number becomes the `server_id`. Snowflake IDs, GTIDs and the replay of the server's own transactions
-    /// depend on it.
+    /// Becomes the `server_id`, on which snowflake IDs, GTIDs and the replay of the server's own writes depend.
     let number: NodeNumber
     let startCommand: String
     let fenceCommand: String
@@ -74,8 +73,7 @@ package struct AttachedServer: DatabaseServer, RunningServer {
             let seen = try DatabaseProbe.observe(session)
             if seen.position.isEmpty {
                 if tables == "0" { return nil }
-                // The server has data but an empty binlog. Log one transaction, so that joining members can see that
-                // they lack data.
+                // The server has data but an empty binlog. One transaction shows joining members that they lack data.
                 try session.query("CREATE DATABASE IF NOT EXISTS mysql")
             }
             var held = try DatabaseProbe.observe(session).binlogState

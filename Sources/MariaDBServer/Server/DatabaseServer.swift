@@ -1,8 +1,7 @@
 import MariaDBClient
 import NIOPosix
 
-/// A MariaDB server under the agent's control, run either by the agent (``ManagedServer``) or by the administrator
-/// (``AttachedServer``).
+/// A MariaDB server that either the agent or the administrator runs.
 package protocol DatabaseServer: ReplaceableDataDirectory {
     /// How the agent logs in for administration.
     var administration: SQLConfiguration { get }
@@ -51,7 +50,6 @@ package struct StartedServer: Sendable {
     var isCopy = false
 }
 
-/// The handle with which a running server is stopped.
 protocol RunningServer: Sendable {
     /// Kills the server so that no waiting commit can complete. Returns when it has exited.
     func fence() async throws

@@ -32,8 +32,7 @@ extension ManagedServer {
         try DurableFile.write(text, to: paths.initFile)
     }
 
-    /// Installs under a temporary name and then renames, so that a partial data directory is never taken for a complete
-    /// one.
+    /// Installs under a temporary name, so that a partial data directory is never taken for a complete one.
     private func install() throws {
         let unfinished = paths.files + ".installing"
         try DurableFile.remove(unfinished)
@@ -166,8 +165,7 @@ extension ManagedServer {
         }
     }
 
-    /// The version of the running server; nil for a primary, where an upgrade could block behind a commit that waits
-    /// for its quorum.
+    /// The running version; nil for a primary, where a commit that waits for its quorum could block an upgrade.
     private func replicaVersion() async throws -> ServerVersion? {
         try await withSession(on: threads) { session in
             let row = try session.query("SELECT @@version, \(SQLSession.isReadOnly), @@rpl_semi_sync_master_enabled")

@@ -81,8 +81,7 @@ package struct ManagedServer: DatabaseServer {
                 isCopy = try await threads.runIfActive { CopyReceiver.isUnused(paths.data) }
                 try await adoptPositionOfCopy()
             } catch {
-                // These steps throw when the agent is stopping. Stop the new process here, because no caller knows of
-                // it yet.
+                // These steps throw when the agent stops. No caller knows of the new process yet, so stop it here.
                 await process.stop()
                 throw error
             }

@@ -10,7 +10,6 @@ import Reconciler
 import ReplicatedLog
 import Replication
 
-/// The timeouts of role changes and health checks on a single server.
 struct ServerTimeouts: Sendable {
     /// The delay before a failed action of the role state machine is retried.
     var retry = Duration.seconds(1)

@@ -24,8 +24,7 @@ package final class PersistedDatabaseState: NodeComponent {
     enum ContentFlag: String, Codable, Sendable {
         /// The database was installed empty, and has not followed the log yet.
         case isBlank
-        /// The log was truncated after a forced recovery without this node, and the database may still hold the
-        /// discarded writes.
+        /// The database may hold writes that the log discarded after a forced recovery without this node.
         case hasAbandonedWrites
         /// The database is older than ``PersistedDatabaseState/trustedAt``, so applying the log would not give it the
         /// cluster's content.
@@ -43,8 +42,7 @@ package final class PersistedDatabaseState: NodeComponent {
     /// The damaged objects that have already caused a rebuild. Persists ``CorruptObjectList/replacedFor``.
     var replacedForDamage: [String: Date] = [:] { didSet { saveState(replacedForDamage, as: Self.damageKey) } }
 
-    /// The LSN at which the cluster last accepted a database of doubtful integrity, which may have differed from the
-    /// log.
+    /// The LSN at which the cluster last accepted a doubtful database, which may have differed from the log.
     var trustedAt: LSN? { didSet { if trustedAt != oldValue { saveState(trustedAt, as: Self.trustKey) } } }
 
     private static let trustKey = "trusted_at"
@@ -113,8 +111,7 @@ package final class PersistedDatabaseState: NodeComponent {
         saveState(events, as: Self.eventsKey)
     }
 
-    /// Seeds the disabled scheduled events of a new cluster made from existing data. Its first leader enables all
-    /// others.
+    /// Seeds the disabled scheduled events of a cluster made from existing data. Its first leader enables the rest.
     package nonisolated static func begin(in store: StateStore, disabledEvents: [String]) throws {
         try store.save(disabledEvents, as: eventsKey)
     }

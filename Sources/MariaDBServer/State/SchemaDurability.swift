@@ -74,8 +74,7 @@ final class SchemaDurability: DatabaseComponent {
         if let checkpoint, role.state != .replica, role.state != .recovering { records.ddlCheckpoint = checkpoint }
     }
 
-    /// Describes a schema change that a killed primary made after its last checkpoint and may not have logged; nil if
-    /// there is none.
+    /// Describes DDL that a killed primary ran after its last checkpoint and may not have logged; nil if none.
     func traceOfUnloggedDDL() async throws -> String? {
         guard let checkpoint = records.ddlCheckpoint, let files = server.schemaFiles, !cluster.isOnlyDatabase
         else { return nil }

@@ -34,8 +34,7 @@ extension ReplicaVerification {
         if let only, !found { throw Verifier.noTable(only, reason: status.skipped.first) }
     }
 
-    /// Describes the tables that members cannot read; nil if there are none. A follower detects its damage while it
-    /// computes checksums.
+    /// Describes the tables that members cannot read; nil if none. Followers find damage as they compute checksums.
     func damageReport(only: String?) -> String? {
         let lines = cluster.membership.members.flatMap { member in
             let objects = cluster.report(of: member.number)?.damaged ?? []
@@ -187,8 +186,7 @@ extension ReplicaVerification {
         definitionChanged.contains(error.errno) || error.errno == 1205 || error.errno == 1213
     }
 
-    /// The errors after concurrent DDL: unknown schema, column, table or key, or a table that is newer than the
-    /// transaction.
+    /// Errors from concurrent DDL: unknown schema, column, table or key, or a table newer than the transaction.
     private nonisolated static let definitionChanged: Set<UInt32> = [1049, 1054, 1146, 1176, 1412]
 
     private func skip(changed table: ComparedTable) {

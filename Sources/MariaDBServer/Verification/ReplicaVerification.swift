@@ -23,8 +23,7 @@ final class ReplicaVerification: VerificationBackend, DriverComponent {
     private let startedAt: Date
     /// The fraction of time for which the current verification may work.
     private var share = 1.0
-    /// The tables that a non-deterministic ALTER TABLE may have filled differently on each member, and when to compare
-    /// them.
+    /// Tables that a non-deterministic ALTER TABLE may have filled differently per member, and when to compare them.
     private var suspects: [String: ClusterCore.Instant] = [:]
     /// The words in the DDL statements that were captured during the current comparison of definitions.
     var recentDDLWords: Set<String> = []

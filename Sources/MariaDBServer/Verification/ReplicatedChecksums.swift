@@ -133,8 +133,7 @@ final class ReplicatedChecksums: DriverComponent {
     /// The number of definitions that fit into one response frame.
     private static let listedMax = 600
 
-    /// Finds the definitions that differ on other members: compares hash buckets first, then the contents of those that
-    /// differ.
+    /// Finds definitions that differ on other members: compares hash buckets, then the contents of unequal ones.
     func differences(in scope: DefinitionScope) async throws -> DefinitionDifferences {
         let sums = try await answers { run in [scope.checksums(run: run)] }
         var found = DefinitionDifferences(absent: sums.absent)

@@ -4,7 +4,6 @@ import NIOCore
 /// Joins consecutive row transactions into one, so that a Galera cluster commits them with one round trip between its
 /// nodes. A batch has the GTID of its last transaction, so the replica's position is always exact. (I10, decision 42)
 public struct ApplyBatcher {
-    /// The size limits of one batch of transactions.
     public struct Limits: Sendable, Equatable {
         public let transactionsMax: Int
         public let rowsMax: Int
@@ -58,8 +57,7 @@ public struct ApplyBatcher {
             send(first.events)
         } else {
             var batch = ByteBufferAllocator().buffer(capacity: pendingBytes)
-            // The GTID event has no commit id and forbids parallel apply: consecutive batches often change the same
-            // rows.
+            // No commit id and no parallel apply: consecutive batches often change the same rows.
             let gtid = GTIDEvent.body(last.transaction.gtid, flags: .transactional)
             batch.writeEvent(first.transaction.gtidHeader, body: gtid)
             for (transaction, _) in pending { batch.writeImmutableBuffer(transaction.changes) }
@@ -158,8 +156,7 @@ struct RowOnlyTransaction {
 }
 
 extension RowLayout {
-    /// Whether the columns are those of a SEQUENCE, whose changes are never rolled back. The types of the first four
-    /// vary.
+    /// Whether these are the columns of a SEQUENCE, which is never rolled back. The first four vary in type.
     fileprivate var mayBeSequence: Bool {
         columns.count == 8 && columns.allSatisfy { $0.kind != .variable }
             && columns.suffix(4).map { Int($0.width) } == [8, 8, 1, 8]

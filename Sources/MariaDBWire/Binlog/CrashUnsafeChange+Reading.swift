@@ -25,8 +25,7 @@ extension CrashUnsafeChange {
         }
     }
 
-    /// Whether the events start with one of the statements on `mysql` grant tables with which the agent logs account
-    /// changes.
+    /// Whether the events start with an account change that the agent logged as a statement on `mysql` grant tables.
     private static func concernsAccounts(_ events: ByteBuffer) -> Bool {
         var rest = events
         guard let event = rest.readEvent(), event.header.type == .query, let text = QueryEvent(event.bytes)?.text

@@ -19,8 +19,7 @@ import NIOCore
 /// The result is what the leader has. MariaDB does the same for `CREATE TABLE` and `DROP TABLE` (`slave_ddl_exec_mode =
 /// IDEMPOTENT`).
 public enum FollowerDDLRewriter {
-    /// - Returns: The transaction with its DDL statement rewritten for followers; nil if it needs no change, as is
-    ///   usual.
+    /// The transaction with its DDL statement rewritten for followers; nil if it needs no change, as is usual.
     public static func adapted(_ events: ByteBuffer) -> ByteBuffer? {
         // A statement that failed on the leader must fail on followers too.
         guard let event = LoggedDDLStatement.event(in: events), let query = QueryEvent(event.bytes), query.error == 0,

@@ -12,8 +12,7 @@ public struct Credentials: Sendable, Hashable {
     }
 }
 
-/// `mysql_native_password`: the reply is SHA1(password) XOR SHA1(salt + SHA1(SHA1(password))), empty for an empty
-/// password.
+/// `mysql_native_password`: the reply is SHA1(password) XOR SHA1(salt + SHA1(SHA1(password))), empty if no password.
 package enum NativePassword {
     package static let plugin = "mysql_native_password"
 

@@ -1,6 +1,5 @@
 import NIOCore
 
-/// An ERR packet: an error as MariaDB reports it.
 public struct ServerError: Error, Equatable, Sendable, CustomStringConvertible, PacketEncodable {
     /// MariaDB's errno, for example 1045.
     public let code: UInt16

@@ -67,8 +67,7 @@ public final class BinlogServer: @unchecked Sendable {  // all state is confined
     public let eventLoop: any EventLoop
     /// The credentials for new logins. A change does not affect connected replicas; see ``disconnectAll()``.
     public var credentials: Credentials { didSet { expectsOldLoginUntil = .now() + .seconds(5) } }
-    /// Until this deadline, failed logins are expected: after a change of credentials, a replica retries the old ones
-    /// until it is stopped.
+    /// Failed logins are expected until then: a replica retries replaced credentials until it is stopped.
     private(set) var expectsOldLoginUntil = NIODeadline.distantPast
     weak var delegate: (any BinlogServerDelegate)?
     private var listener: (any Channel)?

@@ -161,8 +161,7 @@ final class ReplicaConnection: ChannelInboundHandler {
     }
 }
 
-/// The server side of a `mysql_native_password` login, without I/O. A client that chose another plugin is asked to
-/// switch.
+/// A `mysql_native_password` login, without I/O. A client that chose another plugin is asked to switch.
 struct ServerLogin {
     enum Step: Equatable {
         /// Send this payload, the client answers.

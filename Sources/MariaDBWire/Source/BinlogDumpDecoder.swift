@@ -148,8 +148,7 @@ struct BinlogDumpDecoder {
         switch header.type {
         case .rotate:
             guard let rotate = RotateEvent(body: body) else { throw Self.violation("malformed ROTATE event") }
-            // Ignore the real ROTATE at the end of a file, whose position is in that file. An artificial one follows
-            // it.
+            // Ignore the real ROTATE that ends a file: its position is in that file. An artificial one follows.
             if header.isArtificial || header.timestamp == 0 {
                 assembler.rotate(to: rotate.file, position: rotate.position)
             }
@@ -174,8 +173,7 @@ struct BinlogDumpDecoder {
     private func verify(_ event: BinlogEvent) throws(BinlogSourceError) {
         var checked = event
         if event.header.type == .formatDescription {
-            // The checksum of a FORMAT_DESCRIPTION event is computed with the in-use flag cleared, whatever the header
-            // says.
+            // A FORMAT_DESCRIPTION event's checksum is always computed with the in-use flag cleared.
             let flags = event.header.flags & ~BinlogEventHeader.inUseFlag
             checked.bytes.setInteger(flags, at: event.bytes.readerIndex + 17, endianness: .little)
         }

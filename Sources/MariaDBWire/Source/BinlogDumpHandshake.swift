@@ -3,7 +3,6 @@ import NIOCore
 /// The client's side of the login, without I/O: packets in, the packet to send out.
 struct ClientLogin {
     enum Step: Equatable {
-        /// Send this payload with this sequence number.
         case send(ByteBuffer, sequence: UInt8)
         /// Send `request` in plain text with this sequence number, begin TLS, and send `response` with the next one.
         case encrypt(request: ByteBuffer, response: ByteBuffer, sequence: UInt8)
@@ -122,8 +121,7 @@ struct BinlogDumpHandshake {
         }
     }
 
-    /// The SET statement that configures the dump. net_write_timeout is a day, so that a paused reader keeps its
-    /// stream.
+    /// The SET that configures the dump. net_write_timeout is a day, so that a paused reader keeps its stream.
     private var variables: String {
         let heartbeat = max(0, TimeAmount(configuration.heartbeat).nanoseconds)
         return """

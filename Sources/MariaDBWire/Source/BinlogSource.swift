@@ -9,8 +9,7 @@ import TLS
 public protocol BinlogSourceDelegate: AnyObject, Sendable {
     /// Delivers the transactions and fragments that one burst of reads completed, in binlog order. Never empty.
     func binlogSource(_ source: BinlogSource, captured transactions: [CapturedTransaction])
-    /// Reports that the server sent something, so it is alive. Called at most once per read burst, before its
-    /// transactions.
+    /// The server sent something. Called at most once per read burst, before its transactions.
     func binlogSourceAlive(_ source: BinlogSource)
     /// Called once when the stream ends; `error` is nil after ``BinlogSource/close()``. Discard any transaction whose
     /// last fragment is missing.
@@ -131,8 +130,7 @@ public final class BinlogSource: @unchecked Sendable {  // all state is confined
         channel.writeAndFlush(packet, promise: nil)
     }
 
-    /// Pauses or resumes reading the socket. While paused, TCP backpressure holds the server back; data already read is
-    /// still delivered.
+    /// While reading is paused, TCP backpressure holds the server back; data already read is still delivered.
     public func setReading(_ on: Bool) {
         eventLoop.assertInEventLoop()
         guard on != isReading, !isClosed else { return }
@@ -200,7 +198,6 @@ extension BinlogSource {
     }
 }
 
-/// Where a MariaDB server listens.
 public enum ServerAddress: Sendable, Hashable, CustomStringConvertible {
     case unix(path: String)
     case tcp(host: String, port: Int)

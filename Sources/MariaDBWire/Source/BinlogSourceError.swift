@@ -23,8 +23,7 @@ public struct BinlogSourceError: Error, Sendable, Equatable, CustomStringConvert
         case positionPurged
         /// The server has never had the GTID of the start position.
         case positionUnknown
-        /// The server's history has diverged from the start position: it has different transactions with the same or
-        /// higher sequence numbers.
+        /// The server has other transactions than the start position, with the same or higher sequence numbers.
         case positionDiverged
         /// An event is larger than any binlog stream carries.
         case eventTooLarge
@@ -56,7 +55,6 @@ public struct BinlogSourceError: Error, Sendable, Equatable, CustomStringConvert
         return "\(message)\(words). \(remedy)"
     }
 
-    /// Advice to the operator on how to fix the error.
     public var remedy: String {
         switch code {
         case .cannotConnect: "Check that mariadbd runs and listens at this address"

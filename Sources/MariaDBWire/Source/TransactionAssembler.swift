@@ -9,8 +9,7 @@ public struct CapturedTransaction: Sendable, Equatable {
     public let part: Part
     /// The binlog file's name, without its folder.
     public let file: String
-    /// The end offset in `file` of the last event that this fragment completes. Unlike `log_pos`, it is not truncated
-    /// to 32 bits.
+    /// The end in `file` of the last event that this fragment completes. Unlike `log_pos`, it is not cut to 32 bits.
     public let endOffset: UInt64
     /// The server holds this commit until ``BinlogSource/acknowledge(file:offset:)``. Only on `whole`, `last` and
     /// `incident`.
@@ -105,8 +104,7 @@ final class TransactionAssembler {
 
     /// Finishes the current event, and the transaction if this was its last.
     func endEvent(_ header: BinlogEventHeader, ackWanted: Bool) {
-        // Since MariaDB 11.4, only a transaction's first and last events have a log position, and they may be 4 GiB
-        // apart.
+        // Since MariaDB 11.4, only a transaction's first and last events have a position; they may be 4 GiB apart.
         if header.logPosition == 0 { offset += UInt64(header.length) } else { advance(to: header.logPosition) }
         guard let group, ends(group, header) else { return }
         cut(group.pieces == 0 ? .whole : .last, of: group, ackWanted: ackWanted)
@@ -114,8 +112,7 @@ final class TransactionAssembler {
         self.group = nil
     }
 
-    /// Reports an INCIDENT event that followed a transaction. Incidents before the start position are already known,
-    /// and ignored.
+    /// Reports an INCIDENT event after a transaction. Those before the start position are known, and ignored.
     func noteIncident(ackWanted: Bool) {
         guard group == nil, let lastGTID else { return }
         cut(.incident, of: OpenTransaction(gtid: lastGTID, isStandalone: false), ackWanted: ackWanted)

@@ -24,7 +24,6 @@ package struct Descriptor: Sendable {
         return (Descriptor(ends[0]), Descriptor(ends[1]))
     }
 
-    /// Creates a pair of connected Unix sockets.
     package static func socketPair() throws(Failure) -> (Descriptor, Descriptor) {
         var ends: [CInt] = [0, 0]
         let type = CInt(SOCK_STREAM.rawValue) | CInt(SOCK_CLOEXEC.rawValue)

@@ -2,7 +2,6 @@ import ClusterCore
 import Foundation
 import ReplicatedLog
 
-/// The state store's tables and schema migrations.
 enum StateSchema {
     /// The `application_id` in the header of our SQLite files: "WOLF" in ASCII.
     static let applicationID: Int64 = 0x574F_4C46

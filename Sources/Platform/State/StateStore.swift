@@ -36,8 +36,7 @@ package final class StateStore: Sendable {
             try store.checkIntegrity()
             return store
         } catch {
-            // If the log has no metadata, the store is an early release's and holds the term and the vote, so it must
-            // be kept.
+            // Without log metadata, this is an early release's store. Keep it: it holds the term and the vote.
             guard error.isDamage, try StoredLog.contents(of: directory.wal) == .log else { throw error }
             let path = directory.state + "/state.sqlite"
             // The main file is moved last: SQLite must not find the old write-ahead log beside a new database file.
@@ -90,7 +89,6 @@ package enum StateStoreError: Error, Hashable, Sendable, CustomStringConvertible
     case newer(path: String)
     /// An SQLite call failed with this result code and message.
     case sqlite(path: String, code: Int32, message: String)
-    /// The stored data is invalid.
     case invalidData(path: String, what: String)
 
     package var description: String {

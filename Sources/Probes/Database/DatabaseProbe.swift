@@ -57,7 +57,6 @@ public enum DatabaseProbe {
 
     private static let noBinaryLogging: UInt32 = 1381
 
-    /// Whether a transaction that is being applied waits for a lock.
     public static func applierWaitsForLock(_ session: SQLSession) throws(SQLError) -> Bool {
         try session.query(
             """
@@ -119,8 +118,7 @@ public enum DatabaseProbe {
         return pairs(rows)
     }
 
-    /// Reads global variables without blocking behind waiting commits. Names that the server lacks are removed from
-    /// `names`.
+    /// Reads global variables without blocking behind waiting commits. Removes unknown ones from `names`.
     public static func values(_ session: SQLSession, _ names: inout [String]) throws(SQLError) -> [String: String] {
         while !names.isEmpty {
             let list = names.map { "@@global.\($0) AS \($0)" }.joined(separator: ", ")
@@ -165,7 +163,6 @@ public enum DatabaseProbe {
     }
 }
 
-/// A table whose storage engine is not InnoDB.
 public struct NonInnoDBTable: Sendable, Hashable, CustomStringConvertible {
     public var schema: String
     public var name: String

@@ -1,7 +1,6 @@
 import MariaDBClient
 
-/// The global variables that affect query results. A server may serve reads in place of another only if these match.
-/// (I17)
+/// A server may serve reads in place of another only if these global variables match. (I17)
 public struct QueryResultSettings: Sendable, Hashable {
     public var values: [String: String]
 

@@ -23,7 +23,6 @@ protocol BackendConnectionDelegate: AnyObject {
     func backend(_ backend: BackendConnection, ended reason: BackendCloseReason)
 }
 
-/// Why a connection to a database closed.
 enum BackendCloseReason: Equatable {
     case cannotConnect(String)
     /// The server sent an ERR packet, during the login or unsolicited (KILL, shutdown).
@@ -40,8 +39,7 @@ enum BackendCloseReason: Equatable {
 }
 
 extension ServerError {
-    /// Whether the error announces a disconnect: the server is shutting down, or kills its connections after a leader
-    /// change.
+    /// Whether the server is shutting down, or killing its connections after a leader change.
     var announcesDisconnect: Bool { code == 1053 || code == 1927 }
 }
 
@@ -116,7 +114,6 @@ final class BackendConnection: ChannelInboundHandler, DeferredFlushable, @unchec
         isReady && !isEnded && running == nil && pending == nil && header == nil && login.greeting != nil
     }
 
-    /// Directs all further events of this connection to a new delegate.
     func setDelegate(_ delegate: any BackendConnectionDelegate) {
         self.delegate = delegate
         setReading(true)
@@ -175,8 +172,7 @@ final class BackendConnection: ChannelInboundHandler, DeferredFlushable, @unchec
         send(payload: payload)
     }
 
-    /// Set while a large command or a LOAD DATA file is being sent. The server may read it slowly, so the TCP user
-    /// timeout is suspended.
+    /// Suspends the TCP user timeout while a large command or LOAD DATA file is sent; the server may read it slowly.
     var isStreaming = false {
         didSet {
             guard isStreaming != oldValue, let context else { return }

@@ -31,9 +31,7 @@ final class BackendPool: BackendConnectionDelegate, @unchecked Sendable {  // al
 
     var count: Int { idle.count { $0.expiry != nil } }
 
-    /// Takes over a connection that its session no longer needs.
-    ///
-    /// - Returns: False if the pool is full or the connection is not reusable. The caller then still owns it.
+    /// Takes over a session's connection. False if it is not reusable or the pool is full; the caller then keeps it.
     func offer(_ connection: BackendConnection) -> Bool {
         guard !isClosed, idle.count < connectionsMax, connection.isReusable else { return false }
         connection.setDelegate(self)
@@ -59,7 +57,6 @@ final class BackendPool: BackendConnectionDelegate, @unchecked Sendable {  // al
         return entry.connection
     }
 
-    /// Closes the pooled connections that match the predicate.
     func discard(where isUseless: (BackendConnection) -> Bool) {
         let useless = idle.filter { isUseless($0.connection) }
         idle.removeAll { isUseless($0.connection) }

@@ -155,7 +155,6 @@ struct ProxyProtocolHeader: Equatable {
     init(ends: ConnectionEndpoints?) { self.ends = ends }
 }
 
-/// Why a PROXY header is malformed or not allowed.
 struct ProxyProtocolError: Error, Equatable, CustomStringConvertible {
     var description: String
     init(_ description: String) { self.description = description }

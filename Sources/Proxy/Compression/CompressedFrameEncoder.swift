@@ -23,7 +23,6 @@ struct CompressedFrameEncoder {
 
     init(tools: ZlibStreamPool) { self.tools = tools }
 
-    /// Whether the output is at a packet boundary.
     var isBetweenPackets: Bool {
         if case .header = state { return header.readableBytes == 0 }
         return false

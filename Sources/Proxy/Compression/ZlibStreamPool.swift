@@ -43,8 +43,7 @@ final class ZlibStreamPool {
 
 /// A reusable zlib compressor. It takes about 256 KB of memory.
 final class Deflater {
-    /// On 64 KB chunks of text rows, zlib level 4 compresses to 36 % at 82 MB/s, and MariaDB's level 6 to 34 % at 38
-    /// MB/s.
+    /// On 64 KB chunks of text rows, level 4 compresses to 36 % at 82 MB/s; MariaDB's level 6 to 34 % at 38 MB/s.
     static let level: Int32 = 4
 
     private let stream: UnsafeMutablePointer<z_stream>
@@ -78,9 +77,7 @@ final class Deflater {
         }
     }
 
-    /// Compresses `input` into a self-contained zlib stream.
-    ///
-    /// - Returns: The compressed length; nil if `output` is too small.
+    /// Compresses `input` into a self-contained zlib stream. Returns its length; nil if `output` is too small.
     func deflate(_ input: UnsafeRawBufferPointer, into output: UnsafeMutableRawBufferPointer) -> Int? {
         deflateReset(stream)
         stream.pointee.setInput(input)
@@ -114,8 +111,7 @@ final class Inflater {
         var isEnded: Bool
     }
 
-    /// Decompresses until the input is exhausted or `outputBytesMax`, which must be positive, is reached. Throws on
-    /// invalid data.
+    /// Decompresses until the input ends or `outputBytesMax` (positive) is reached. Throws on invalid data.
     func inflate(
         _ input: ByteBuffer, inputBytesMax: Int, to output: inout ByteBuffer, outputBytesMax: Int
     ) throws(CompressionError) -> Progress {

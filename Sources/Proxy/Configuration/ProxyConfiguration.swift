@@ -27,14 +27,12 @@ public struct ProxyConfiguration: Sendable {
     public var sendsProxyHeader = false
     /// Whether the databases accept PROXY headers from their local agents.
     public var databasesAcceptProxyHeader = false
-    /// Whether a write is confirmed only while the leader's binary log is on. In a cluster, it has bypassed the quorum
-    /// otherwise.
+    /// Whether a write is confirmed only while the leader's binary log is on; otherwise it has bypassed the quorum.
     public var requiresBinlog = false
     /// Records a failed login in the event history.
     public var journal: @Sendable (String) -> Void = { _ in }
     /// The certificate for clients that request TLS; nil disables TLS.
     public var tls: ServerCertificate?
-    /// Whether clients without TLS are refused.
     public var requiresTLS = false
     /// TLS for direct (not tunnelled) database connections; nil for plain text.
     public var databaseTLS: DatabaseTLS?

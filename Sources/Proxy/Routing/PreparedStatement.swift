@@ -17,8 +17,7 @@ struct PreparedStatement {
     private(set) var types: ByteBuffer?
     /// Counts the changes of ``types``.
     private(set) var typesVersion = 0
-    /// The ``BackendSessionState/number`` of the leader connection that holds COM_STMT_SEND_LONG_DATA chunks; 0 if they
-    /// were lost.
+    /// The ``BackendSessionState/number`` of the leader connection with the COM_STMT_SEND_LONG_DATA chunks; 0 if lost.
     var longDataAt: UInt64?
 
     mutating func note(types: ByteBuffer) {

@@ -13,8 +13,7 @@ struct SessionSettings {
     private(set) var variables: [String: Variable] = [:]
     /// The last `SET NAMES …` or `SET CHARACTER SET …`, because the server does not report its collation.
     private(set) var names: Variable?
-    /// Whether the character set of SET NAMES may hide quotes in multibyte characters. Cached, as every statement
-    /// checks it.
+    /// Whether the SET NAMES character set may hide quotes in multibyte characters. Cached: every statement checks it.
     private var areNamesAmbiguous = false
     /// Whether the session has set `wsrep_sync_wait`, which requests fresh reads.
     private(set) var syncsReads = false
@@ -105,8 +104,7 @@ struct SessionSettings {
     /// The variables in ``replicaModes``.
     static let replicaVariables: Set<String> = ["tx_read_only", "transaction_read_only", "autocommit"]
 
-    /// The SET statement for the variables that changed after `version`; nil if there are none. Replicas keep
-    /// ``replicaModes``.
+    /// The SET for the variables changed after `version`; nil if there are none. Replicas keep ``replicaModes``.
     func statement(since version: UInt64, at role: BackendRole) -> String? {
         let own = role == .replica ? Self.replicaVariables : []
         let changed = variables.filter { $0.value.version > version && !own.contains($0.key) }
@@ -115,8 +113,7 @@ struct SessionSettings {
         return assignments.isEmpty ? nil : "SET SESSION " + assignments.joined(separator: ",")
     }
 
-    /// Formats a variable's value as an SQL literal: a number, a quoted string, or hexadecimal if it would need
-    /// escaping.
+    /// A variable's value as an SQL literal: a number, a quoted string, or hexadecimal if it would need escaping.
     static func literal(_ name: String, _ value: String) -> String {
         if value.isEmpty { return name == "character_set_results" ? "NULL" : "''" }
         if value.utf8.allSatisfy({ "-.0123456789".utf8.contains($0) }), Double(value) != nil { return value }

@@ -3,7 +3,6 @@ import MariaDBWire
 import NIOCore
 import Statements
 
-/// The client's command in progress, with its routing state.
 struct ClientCommand {
     let command: UInt8
     /// The whole packet, or the beginning of a large one.
@@ -125,8 +124,7 @@ extension SessionStateMachine {
             let id = packet.getInteger(at: packet.readerIndex + 5, endianness: .little, as: UInt32.self) ?? 0
             return begin(.query("KILL \(id)").framed(), isWhole: true)
         case Command.ping:
-            // Without server-side state the proxy answers the ping, since a timed-out connection is replaced
-            // transparently.
+            // Without server-side state a timed-out connection is replaced transparently, so the proxy answers.
             guard hasServerSideState else { return .finish(.ok) }
             request.summary.route = .leader
             request.shape = .onePacket

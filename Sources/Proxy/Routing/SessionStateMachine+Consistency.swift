@@ -19,7 +19,6 @@ struct ReadConsistencyState {
     var unpublishedCommit: ReportedCommit?
 }
 
-/// A commit that the leader has reported to a session.
 struct ReportedCommit {
     /// The commit's GTID; nil if the server did not report it.
     var gtid: GTID?
@@ -99,8 +98,7 @@ extension SessionStateMachine {
         }
     }
 
-    /// The statement that sets `wsrep_sync_wait` on the primary site's Galera node for a fresh read. Nil if it is set
-    /// or not needed.
+    /// Sets `wsrep_sync_wait` on the primary site's Galera node for a fresh read. Nil if it is set or not needed.
     func syncWaitStep(for request: ClientCommand) -> SessionSetupStep? {
         guard servers.isGalera, request.takesSnapshot, consistency(of: request) == .fresh, !syncsAtLeader, let leader
         else { return nil }

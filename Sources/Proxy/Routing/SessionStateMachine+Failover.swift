@@ -72,8 +72,7 @@ extension SessionStateMachine {
 
     private static let retriesMax = 3
 
-    /// Drops the leader connection's record and notes the lost state. Returns false if the session cannot continue
-    /// without it.
+    /// Drops the leader connection's record and notes the lost state. False if the session cannot survive the loss.
     mutating func forgetLeader() -> Bool {
         guard let leader else { return true }
         self.leader = nil
@@ -118,8 +117,7 @@ extension SessionStateMachine {
     /// The client waits for the leader's answer, or has a transaction or locks there.
     var needsOldLeader: Bool { current?.role == .leader || mustFinishAtLeader }
 
-    /// Whether statements must still go to the outgoing leader, because a switchover waits for the client to commit or
-    /// unlock its tables.
+    /// Whether statements still go to the outgoing leader: a switchover waits for the client to commit or unlock.
     var mustFinishAtLeader: Bool {
         if leader?.isInTransaction == true || leader?.heldState.contains(.tableLocks) == true { return true }
         // SET TRANSACTION is the first statement of its transaction.

@@ -2,8 +2,7 @@ import MariaDBWire
 import NIOCore
 import Statements
 
-/// Prepared statements. Each database assigns its own statement ids, and prepares a statement when it first has to
-/// execute it.
+/// Each database assigns its own statement ids, and prepares a statement when it first has to execute it.
 extension SessionStateMachine {
     private static let idOffset = PacketFraming.headerBytes + 1
     /// The special statement id that means the most recently prepared statement.
@@ -23,8 +22,7 @@ extension SessionStateMachine {
         request.summary.route = .leader
         switch request.command {
         case Command.execute:
-            // Run a prepared KILL as a text query, because its connection id must be translated. The response is the
-            // same.
+            // A prepared KILL runs as a text query, with the same response, so that its id can be translated.
             if case .kill = statement.summary.verb, let text = statement.text {
                 return begin(.command(Command.query, text).framed(), isWhole: true)
             }
@@ -208,8 +206,7 @@ extension SessionStateMachine {
         return copy.definitions
     }
 
-    /// Records which column definitions the client received: those that the database sent, or ``missingDefinitions`` if
-    /// the digest is nil.
+    /// Records the column definitions that the client received: the database's, or ``missingDefinitions`` for nil.
     mutating func recordSentColumns(_ sent: ColumnDefinitionsDigest?) {
         guard let request = current, let role = request.role,
             let id = request.command == Command.prepare ? statements.lastID : request.statement,

@@ -57,8 +57,7 @@ extension SessionStateMachine {
         }
     }
 
-    /// Applies the session state changes in an OK packet. Returns its payload with only the changes that the client
-    /// tracks.
+    /// Applies an OK packet's session state changes. Returns its payload with only those that the client tracks.
     mutating func rewrite(_ payload: UnsafeRawBufferPointer, _ status: StatusPacket) -> ByteBuffer {
         if let changes = status.changes, let role = current?.role {
             let setsNames = current?.setsNames ?? false
@@ -133,8 +132,7 @@ extension SessionStateMachine {
     /// OPTIMIZER_TRACE explains the last one, and `WHERE id IS NULL` finds the last inserted row.
     private static let historyDependentVariables: Set<String> = ["profiling", "optimizer_trace", "sql_auto_is_null"]
 
-    /// Handles an ERR packet from a database. Returns nil to forward it to the client, also if it is malformed;
-    /// otherwise the next action.
+    /// The action for a database's ERR packet; nil to forward it to the client, also if it is malformed.
     mutating func refused(_ payload: ByteBuffer) -> Action? {
         guard let error = try? ServerError(payload), let request = current, let role = request.role else {
             return nil
@@ -174,7 +172,6 @@ extension SessionStateMachine {
 
     // MARK: Completing a command
 
-    /// The statement kinds that do not change FOUND_ROWS().
     private static let keepsFoundRows: [StatementVerb] = [
         .set, .begin, .beginReadOnly, .commit, .rollback, .unlockTables,
     ]
@@ -213,8 +210,7 @@ extension SessionStateMachine {
     }
 
     private mutating func updateLeaderState(_ request: ClientCommand, failed: Bool) {
-        // SET TRANSACTION stays pending until a transaction starts. Failed statements, prepares and some reads start
-        // none.
+        // SET TRANSACTION is pending until a transaction starts; failures, prepares and some reads start none.
         if !failed, request.command != Command.prepare, request.summary.consumesSetTransaction {
             leader?.heldState.remove(.nextTransaction)
         }

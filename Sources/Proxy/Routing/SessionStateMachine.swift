@@ -32,7 +32,6 @@ struct SessionStateMachine {
         /// Like ``awaitLeader``, but also clear ``RetryState/isPaused`` after a short delay and call
         /// ``SessionStateMachine/next()``.
         case pause
-        /// Open a new connection to the leader or a replica.
         case connect(BackendRole)
         case run(SessionSetupStep, at: BackendRole)
         /// Send the client's command to a database, and forward the response.
@@ -145,8 +144,7 @@ struct SessionStateMachine {
 
     var mayLogInAtReplica: Bool { phase == .connecting && reads.allowsStaleReads && servers.hasReplica }
 
-    /// Completes the login on a database, because only it can check the default schema, resource limits and account
-    /// locks.
+    /// Completes the login on a database, which alone can check the default schema, resource limits and account locks.
     private mutating func logIn() -> Action {
         if let leader, leader.epoch != servers.leaderEpoch { self.leader = nil }
         guard leader == nil, replica == nil else { return .wait }

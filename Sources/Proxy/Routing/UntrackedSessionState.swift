@@ -38,8 +38,7 @@ struct UntrackedSessionState: Equatable {
 }
 
 extension SessionStateMachine {
-    /// Fetches untracked session state from the leader, before another server takes over. Nil if there is nothing to
-    /// fetch.
+    /// Queries the leader before another server takes over. Nil if no session state is untracked.
     mutating func fetchUntrackedState() -> Action? {
         guard let leader, leader.isReady, let step = leader.untrackedStateQuery(settings) else { return nil }
         return leader.step == nil ? run(step, at: .leader) : .wait

@@ -2,7 +2,6 @@ import NIOCore
 
 /// A connection whose flush can be deferred to the end of the event loop tick.
 protocol DeferredFlushable: AnyObject {
-    /// Whether a deferred flush is scheduled.
     var hasPendingFlush: Bool { get set }
     func flush()
 }

@@ -1,7 +1,6 @@
 import Probes
 
-/// What a proxy has counted since it started. Each event loop counts for itself; ``MySQLProxy/counters()`` adds them
-/// up.
+/// A proxy's counters since startup, kept per event loop and summed by ``MySQLProxy/counters()``.
 public struct ProxyCounters: Sendable, Hashable {
     /// Accepted client connections, excluding those rejected at the connection limit.
     public var connections: UInt64 = 0

@@ -1,8 +1,7 @@
 import NIOCore
 import NIOPosix
 
-/// Per-connection buffer limits. Read buffers grow with throughput; a full write buffer pauses reading from the other
-/// side.
+/// Per-connection limits. Read buffers grow with throughput; a full write buffer pauses reads from the other side.
 enum ProxyBufferLimits {
     static let waterMark = ChannelOptions.Types.WriteBufferWaterMark(low: 64 << 10, high: 256 << 10)
     static let reads = TransientReadBufferAllocator()
@@ -19,8 +18,7 @@ struct TransientReadBufferAllocator: RecvByteBufferAllocator {
     /// The largest allocation that malloc serves from its fastest free lists.
     static let bytesMin = 1 << 10
     static let bytesMax = 128 << 10
-    /// After this many consecutive short reads the buffer size is halved. It is not done sooner, as response sizes
-    /// vary.
+    /// Response sizes vary, so the buffer is only halved after this many consecutive short reads.
     static let shortReadsMax = 32
 
     private(set) var bytes = Self.firstBytes

@@ -163,8 +163,7 @@ extension ProxySession {
             logger.info("a database closed a session", metadata: ["at": "\(backend.address)", "error": "\(error)"])
             let epoch = backend.epoch
             guard backend === leader, error.code == Self.connectionWasKilled else { return }
-            // The cause is a KILL or a leader change. Close the session unless the leader changes within the grace
-            // period.
+            // A KILL or a leader change: close the session unless the leader changes within the grace period.
             eventLoop.scheduleTask(in: Self.grace) { [weak self] in
                 guard let self, leader == nil || leader === backend, view.leader?.epoch == epoch else { return }
                 close()

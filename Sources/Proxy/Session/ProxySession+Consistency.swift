@@ -139,8 +139,7 @@ struct ReplicaProgress {
 
     private static let retryInterval = TimeAmount.seconds(1)
 
-    /// A lagging replica would add the whole timeout to every read. So one read a second waits, and the others only
-    /// check.
+    /// A lagging replica would add the whole timeout to every read, so one read a second waits; the rest only check.
     mutating func allowsWait(now: NIODeadline) -> Bool {
         guard let nextWait else { return true }
         if now >= nextWait { self.nextWait = now + Self.retryInterval }

@@ -3,8 +3,7 @@ import MariaDBWire
 import NIOCore
 import Statements
 
-/// Routes a KILL to the server that runs the victim's statement. The id may be a proxy's connection id or the leader's
-/// thread id.
+/// Routes a KILL, by proxy connection id or the leader's thread id, to the server that runs the victim's statement.
 extension ProxySession {
     /// The database thread that a KILL must address.
     struct KillTarget: Sendable {
@@ -107,8 +106,7 @@ extension ProxySession {
         perform(machine.finish(.error(code, "HY000", message)))
     }
 
-    /// For a grace period, treats the loss of a database connection as a KILL, which closes the client's connection
-    /// too.
+    /// For a grace period, treats a lost database connection as a KILL, which also disconnects the client.
     func expectKill() {
         isKilled = true
         eventLoop.scheduleTask(in: Self.grace) { [weak self] in self?.isKilled = false }

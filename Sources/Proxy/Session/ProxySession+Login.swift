@@ -29,7 +29,6 @@ struct ClientLoginState {
 
 /// The client's login: greeted by the proxy, checked against the accounts of the cluster, then repeated at a database.
 extension ProxySession {
-    /// Closes the connection unless the client logs in within `loginTimeout`.
     func startLoginTimeout() {
         timers.loginDeadline?.cancel()
         timers.loginDeadline = eventLoop.scheduleTask(in: worker.configuration.loginTimeout) { [weak self] in
@@ -212,8 +211,7 @@ extension ProxySession {
                 TLSHandler(accepting: tls.context), to: context.pipeline.syncOperations)
         } catch { return close() }
         login.certificateFingerprint = tls.fingerprint
-        // Bytes that followed the SSL request belong to the TLS handshake. They must never be treated as decrypted
-        // input.
+        // Bytes after the SSL request belong to the TLS handshake and must never pass for decrypted input.
         let rest = input
         input = ByteBuffer()
         login.decoder = PacketDecoder(payloadBytesMax: Self.loginBytesMax)

@@ -3,8 +3,7 @@ import Logging
 import MariaDBWire
 import NIOCore
 
-/// The channel handler for one client. It feeds events to the ``SessionStateMachine`` and executes the actions that it
-/// returns.
+/// One client's channel handler. It feeds events to the ``SessionStateMachine`` and executes its actions.
 final class ProxySession: ChannelInboundHandler, DeferredFlushable, @unchecked Sendable {  // confined to the loop
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer

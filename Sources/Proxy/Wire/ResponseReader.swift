@@ -1,7 +1,6 @@
 import MariaDBWire
 import NIOCore
 
-/// The kind of response that a command produces.
 enum ResponseShape: Equatable, Sendable {
     /// OK, ERR, a request for a local file, or result sets with rows in text or binary form.
     case results

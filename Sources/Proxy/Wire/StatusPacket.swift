@@ -1,7 +1,6 @@
 import MariaDBWire
 import NIOCore
 
-/// A parsed OK or EOF packet.
 struct StatusPacket: Equatable {
     var flags: ServerStatus
     /// The offset of the status flags in the payload.

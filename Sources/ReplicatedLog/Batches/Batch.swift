@@ -16,7 +16,6 @@ public struct Batch: Hashable, Sendable {
     public var kind: BatchKind { header.kind }
     public var gtidRanges: [GTIDRange] { header.gtidRanges }
 
-    /// The maximum number of entries in a batch.
     public static let entriesMax = 16_384
     /// How large a payload may be before compression, in bytes. A larger transaction is cut into fragments.
     public static let rawBytesMax = 64 << 20

@@ -30,7 +30,6 @@ public enum BatchGroup {
     /// The limit on the total decoded size of a group's batches.
     public static let bytesMax = 16 << 20
 
-    /// Whether `bytes` starts with the magic number of a batch group.
     public static func hasMagic(_ bytes: ByteBuffer) -> Bool {
         bytes.little(UInt32.self, at: bytes.readerIndex) == magic
     }
@@ -92,7 +91,6 @@ public protocol EntryBodyTrimmer {
 public enum TrimmedBatch {
     static let magic: UInt32 = 0x3154_5357  // "WST1"
 
-    /// Whether `bytes` starts with the magic number of a trimmed batch.
     public static func hasMagic(_ bytes: ByteBuffer) -> Bool {
         bytes.little(UInt32.self, at: bytes.readerIndex) == magic
     }

@@ -14,7 +14,6 @@ public struct BatchHeader: Hashable, Sendable {
     public let gtidRanges: [GTIDRange]
     /// The payload's size before compression, in bytes.
     public let rawBytes: Int
-    /// The payload's size as stored, in bytes.
     public private(set) var storedBytes = 0
     private(set) var payloadChecksum: UInt32 = 0
     /// When the leader appended the batch, in milliseconds since 1970. Never decreases while the log is open. Nil in

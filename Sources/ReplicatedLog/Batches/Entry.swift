@@ -5,13 +5,11 @@ public enum EntryKind: UInt8, Sendable, CaseIterable {
     case noOp, membership, transaction, fragment
 }
 
-/// Which part of its transaction a fragment is. A fragmented transaction has one first, any number of middles, one
-/// last.
+/// A fragmented transaction has one first fragment, any number of middle ones, and one last.
 public enum FragmentPart: UInt8, Sendable, CaseIterable {
     case first, middle, last
 }
 
-/// One entry of the replicated log.
 public struct Entry: Hashable, Sendable {
     public var kind: EntryKind
     /// Which part of its transaction a fragment is; nil for other entry kinds.
@@ -80,7 +78,6 @@ public enum BatchKind: UInt8, Sendable, CaseIterable {
     }
 }
 
-/// How a batch's payload is compressed.
 public enum CompressionCodec: UInt8, Sendable, CaseIterable {
     case none
     case lz4

@@ -121,7 +121,6 @@ private func systemError(_ operation: String, _ path: String) -> WALError {
     .io(operation: operation, path: path, errno: errno)
 }
 
-/// Why a data directory cannot be used.
 public enum DataDirectoryError: Error, Hashable, Sendable, CustomStringConvertible {
     /// Another process holds the directory's lock. `holder` is its process id, if the lock file has one.
     case locked(path: String, holder: Int32?)

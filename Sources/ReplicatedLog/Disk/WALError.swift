@@ -16,7 +16,6 @@ public enum WALError: Error, Hashable, Sendable {
     case termWentBack(last: Term, found: Term)
     /// The disk is behind by more than `queueBytesMax`: wait for durability notices before appending more.
     case queueFull(queuedBytes: Int, limit: Int)
-    /// An operation of the file system failed.
     case io(operation: String, path: String, errno: Int32)
     /// The file system is full (ENOSPC or EDQUOT).
     case diskFull(operation: String, path: String)
@@ -24,11 +23,9 @@ public enum WALError: Error, Hashable, Sendable {
     indirect case failed(cause: WALError)
     /// Recovery found a committed entry corrupt or missing. Nothing was truncated.
     case corruptCommitted(segment: String, offset: UInt64, lsn: LSN, committed: LSN, reason: String)
-    /// A read found corruption in a segment file.
     case corrupt(segment: String, offset: UInt64, lsn: LSN, reason: String)
     /// The metadata file, which holds the log's id, term and vote, is missing or invalid.
     case badMetadata(path: String, reason: String)
-    /// A file written by a newer version of this software.
     case newerFormat(path: String, version: UInt32)
     /// The log is encrypted, and the key is missing.
     case unknownKey(path: String, key: KeyID)
@@ -111,7 +108,6 @@ extension WALError: CustomStringConvertible {
     }
 }
 
-/// Why a batch could not be decoded.
 public enum BatchDecodingError: Error, Hashable, Sendable {
     /// The input is truncated. `needed` counts from the batch's first byte.
     case incomplete(needed: Int, available: Int)

@@ -128,8 +128,7 @@ public final class Log: Sendable {
         return notice
     }
 
-    /// Queues consecutive batches to be synced together, up to `groupBytesMax`. If one is rejected, those before it
-    /// stay queued.
+    /// Queues consecutive batches for one sync, up to `groupBytesMax`. Those before a rejected one stay queued.
     public func append(contentsOf batches: [Batch]) throws(WALError) {
         defer { monitor.wakeAll() }
         try monitor.withLock { state throws(WALError) in

@@ -17,8 +17,7 @@ struct LogScanner: Sendable {
         let tail: [BatchHeader]
     }
 
-    /// Calls `visit` for each batch header from `start`, including unwritten batches, until it returns a non-nil
-    /// result.
+    /// Calls `visit` for each batch header from `start`, including unwritten ones, until it returns non-nil.
     func walk<Result>(
         _ view: SegmentSnapshot, from start: ScanStart, _ visit: (BatchHeader, GTIDHistory) throws(WALError) -> Result?
     ) throws(WALError) -> Result? {

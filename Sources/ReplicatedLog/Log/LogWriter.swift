@@ -231,7 +231,6 @@ final class LogWriter: @unchecked Sendable {
     }
 }
 
-/// How full the newest segment is.
 private struct SegmentUsage {
     var end: UInt64
     var isEmpty: Bool

@@ -32,8 +32,7 @@ package final class ConditionMonitor<State>: @unchecked Sendable {
     package func wakeAll() { condition.broadcast() }
 }
 
-/// A dedicated thread for work that blocks in system calls. Unlike Foundation's, it can be joined and reports a failed
-/// start.
+/// A thread for work that blocks in system calls. Unlike Foundation's, it can be joined and reports a failed start.
 struct JoinableThread: Sendable {
     private var handle = pthread_t()
 

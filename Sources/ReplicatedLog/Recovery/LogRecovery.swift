@@ -1,8 +1,7 @@
 import ClusterCore
 import Logging
 
-/// Crash recovery: keeps the longest valid prefix of the segments, and truncates the rest unless it includes committed
-/// entries.
+/// Keeps the segments' longest valid prefix after a crash, and truncates the rest unless it has committed entries.
 struct LogRecovery {
     let store: SegmentStore
     let committed: LSN
@@ -210,7 +209,6 @@ public struct RecoveryReport: Sendable {
         public let after: LSN
         /// Bytes removed from the segment, excluding preallocated space.
         public let bytes: UInt64
-        /// How many later segments were removed.
         public let segmentsRemoved: Int
         public let reason: String
 

@@ -56,7 +56,6 @@ struct SegmentHeader: Hashable, Sendable {
         return buffer
     }
 
-    /// Why a segment header could not be decoded.
     enum DecodingFailure: Error, Hashable {
         case damaged(String)
         case newerVersion(UInt32)

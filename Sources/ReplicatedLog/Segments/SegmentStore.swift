@@ -103,8 +103,7 @@ public struct WALOptions: Sendable {
     public var segmentBytesMax = 64 << 20
     /// Whether writes are synced. Disable only in tests and benchmarks: nothing then survives a power loss.
     public var fsync = true
-    /// Whether to preallocate each segment, so that a full disk is detected at its creation and not during a
-    /// commit.
+    /// Whether to preallocate each segment, so that a full disk fails its creation and not a commit.
     public var reservesSpace = true
     /// How many zeros to write ahead of the batches whenever a write extends the used part of a segment. Syncs
     /// within that region then need no file system journal commit.

@@ -13,7 +13,6 @@ package struct PeerReport: Codable, Sendable {
     package var database: ServingState
     /// Whether the database could become the primary.
     package var mayLead: Bool
-    /// The sender's Raft term.
     package var term: Term?
     /// The `host:port` at which other hosts reach the sender's database.
     package var sql: String?
@@ -35,7 +34,6 @@ package struct PeerReport: Codable, Sendable {
     package var waitsForLock: Bool?
     /// Sent by the leader: the progress of members that are far behind, by member number.
     package var catchUps: [String: CatchUpProgress]?
-    /// The status of the sender's Galera site.
     package var site: BridgeSiteStatus?
     /// Whether the sender uses TLS for its Galera nodes.
     package var nodeTLS: Bool?
@@ -66,7 +64,6 @@ package struct PeerReport: Codable, Sendable {
     package var lastTerm: Term?
     /// The first LSN after the latest forced recovery, in the sender's log.
     package var eraStart: LSN?
-    /// Whether the sender is able to take backups.
     package var canMakeBackups: Bool?
     /// The ids of the sender's backup keys. Nil without a backup destination, and in releases without a key ring.
     package var backupKeys: [String]?
@@ -105,7 +102,6 @@ package struct PeerReport: Codable, Sendable {
 
 }
 
-/// A peer's report with its time of arrival.
 package struct ReceivedReport: Sendable {
     package var content: PeerReport
     package var at: ClusterCore.Instant

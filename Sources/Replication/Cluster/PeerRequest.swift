@@ -82,7 +82,6 @@ package enum PeerRequest: Codable, Sendable {
 package enum PeerAnswer: Codable, Sendable {
     case welcome(JoinAcceptance)
     case done
-    /// Redirects the request to the leader.
     case askLeader(address: String)
     /// A temporary failure, such as a missing leader. The sender should retry.
     case tryLater(reason: String)

@@ -79,7 +79,6 @@ extension ColumnarEventEncoder: EntryBodySplitter {}
 extension ColumnarEventDecoder: EntryBodyJoiner {}
 
 extension [ByteBuffer] {
-    /// Concatenates the buffers.
     fileprivate func joined() -> ByteBuffer {
         if count == 1 { return self[0] }
         var whole = ByteBuffer()

@@ -242,8 +242,7 @@ struct FragmentedTransactionScan {
         self.scanned = first
     }
 
-    /// Scans newly committed headers until the last fragment, or an entry that shows that the transaction was
-    /// abandoned.
+    /// Scans newly committed headers up to the last fragment, or an entry that shows the transaction was abandoned.
     mutating func scan(_ log: Log, through committed: LSN) throws(WALError) {
         while !isDecided && scanned < committed {
             let headers = try log.headers(from: scanned.next, limit: 256)

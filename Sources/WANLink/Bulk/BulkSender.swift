@@ -39,7 +39,6 @@ final class BulkSender {
         var bytes: Int
     }
 
-    /// The sender's state that is discarded when a bulk session ends.
     private struct SessionState {
         var connections: [PeerConnection] = []
         /// Whether the receiver's first credit message has arrived.

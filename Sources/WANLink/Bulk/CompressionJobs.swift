@@ -17,7 +17,6 @@ public protocol BulkPayloadConverter: Sendable {
     func pack(_ payload: ByteBuffer) throws -> ByteBuffer
 }
 
-/// Passes bulk payloads through unchanged.
 public struct PassthroughPayloadConverter: BulkPayloadConverter {
     public init() {}
     public func expand(_ parts: [ByteBuffer], bytesMax: Int, groups: Bool) -> [ByteBuffer] { parts }

@@ -97,8 +97,7 @@ final class StreamDecompressor: @unchecked Sendable {
 
     deinit { ZSTD_freeDCtx(context) }
 
-    /// Decompresses one chunk, which must yield exactly `rawBytes`. The caller bounds that size, and output never
-    /// exceeds it.
+    /// Decompresses one chunk to exactly `rawBytes`, or fails. The caller bounds that size; output never exceeds it.
     func decompress(_ piece: ByteBuffer, rawBytes: Int) throws(BulkError) -> ByteBuffer {
         var output = ByteBuffer()
         output.reserveCapacity(min(rawBytes, StreamDecompressor.reserveBytesMax))

@@ -1,7 +1,6 @@
 import NIOCore
 
 extension PeerConnection {
-    /// The timeout and size limits of a peer connection.
     struct Limits {
         var timeout: TimeAmount
         /// The maximum frame payload on control and on bulk connections.
@@ -30,7 +29,6 @@ extension PeerConnection {
     }
 }
 
-/// Size, rate and time limits of tunnels.
 enum TunnelLimits {
     /// The maximum payload of a tunnel's data frame.
     static let frameBytesMax = 64 << 10

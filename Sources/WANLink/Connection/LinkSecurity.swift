@@ -8,8 +8,7 @@ import TLS
 public struct LinkSecurity: Sendable {
     public let material: TLSMaterial
     private let mutual: TLSContext
-    /// The TLS context for enrolment: it accepts callers without a certificate, and sends the CA that their join token
-    /// pins.
+    /// The enrolment context: accepts callers without a certificate, and sends the CA that their join token pins.
     private let enrolling: TLSContext
 
     public init(_ material: TLSMaterial) throws(SecurityError) {

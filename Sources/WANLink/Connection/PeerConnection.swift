@@ -144,8 +144,7 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
         finishAndClose(.output, reason: reason, context: context)
     }
 
-    /// Closes the connection immediately, dropping unsent data. The owner receives `reason`, possibly before this
-    /// returns.
+    /// Closes immediately, dropping unsent data. The owner receives `reason`, possibly before this returns.
     func close(reason: String) {
         if isReading { state = .closing(reason: reason) }
         context?.close(promise: nil)

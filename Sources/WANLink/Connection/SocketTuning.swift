@@ -9,7 +9,6 @@ public struct CongestionControl: Sendable, Equatable {
     public var refusal: String?
 }
 
-/// Socket options for peer connections.
 enum SocketTuning {
     /// Large reads, so that a batch mostly comes in one and can be passed on as a slice of it.
     static let readBuffers = AdaptiveRecvByteBufferAllocator(minimum: 4_096, initial: 65_536, maximum: 512 << 10)

@@ -5,7 +5,6 @@ import NIOPosix
 
 /// Opens TCP connections and explains, in an operator's words, why one could not be opened.
 enum TCPConnector {
-    /// Why a connection attempt failed.
     struct ConnectFailure {
         let reason: String
         /// Whether the attempt failed with ECONNREFUSED.

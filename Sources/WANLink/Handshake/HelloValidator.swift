@@ -1,7 +1,6 @@
 import ClusterCore
 import FoundationEssentials
 
-/// The identity that this node presents to peers in the handshake.
 public struct PeerIdentity: Sendable, Hashable {
     public var clusterID: String
     public var number: NodeNumber

@@ -166,7 +166,6 @@ enum HandshakeError: Error, Equatable, CustomStringConvertible {
     case unknownPurpose(UInt8)
     /// A frame type that is invalid in the connection's current state.
     case unexpected(FrameType)
-    /// The peer refused the connection, with this reason.
     case refused(String)
 
     var description: String {

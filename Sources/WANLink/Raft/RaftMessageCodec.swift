@@ -37,7 +37,6 @@ public enum RaftMessageCodec {
         case voteRequest = 1, voteReply, append, appendReply, heartbeat, heartbeatReply, timeoutNow, passedOn, standby
     }
 
-    /// A decoded Raft message and the encoded batches attached to it.
     public struct DecodedMessage: Sendable {
         /// The message. In an append, `batches` is empty until the receiver parses the attached batches.
         public var message: RaftMessage

@@ -154,6 +154,5 @@ public struct CertificateRequest: Sendable {
         publicKey = request.publicKey
     }
 
-    /// The SHA-256 of the request's public key.
     public var keyDigest: [UInt8] { Digest.sha256(publicKey.der) }
 }

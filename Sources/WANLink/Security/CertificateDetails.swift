@@ -59,7 +59,6 @@ public struct CertificateDetails: Sendable, Hashable {
     /// When the certificate was issued, assuming that it was backdated as the cluster's CA does.
     public var issuedAt: Date { notBefore.addingTimeInterval(CertificateAuthority.backdatedBySeconds) }
 
-    /// The host names and addresses among ``alternativeNames``.
     public var hosts: [String] { alternativeNames.filter(Self.isHost) }
 
     /// Whether a certificate can name this host.
@@ -70,7 +69,6 @@ public struct CertificateDetails: Sendable, Hashable {
 }
 
 extension Certificate {
-    /// The SHA-256 of the certificate's DER encoding.
     var fingerprint: [UInt8] { Digest.sha256(der) }
 }
 

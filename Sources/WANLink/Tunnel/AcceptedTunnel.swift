@@ -127,7 +127,6 @@ final class AcceptedTunnel {
     }
 }
 
-/// The database's side of a tunnel.
 private final class TunnelDatabaseHandler: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
 

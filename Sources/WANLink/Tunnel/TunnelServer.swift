@@ -64,8 +64,7 @@ final class TunnelServer {
 
     // MARK: Pacing
 
-    /// Charges a read to the tunnels' budget. If it returns false, that side must pause until
-    /// ``AcceptedTunnel/resume(_:)``.
+    /// Charges a read to the tunnels' budget. On false, that side must pause until ``AcceptedTunnel/resume(_:)``.
     func mayContinue(_ end: TunnelEnd, after bytes: Int) -> Bool {
         let mayContinue = pacing.mayContinue(end, after: bytes)
         runSlices()
@@ -84,7 +83,6 @@ final class TunnelServer {
     }
 }
 
-/// One side of one tunnel.
 struct TunnelEnd: Hashable {
     enum Side: CaseIterable { case peer, database }
     var connection: ObjectIdentifier

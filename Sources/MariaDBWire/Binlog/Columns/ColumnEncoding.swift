@@ -79,8 +79,7 @@ enum BytePlanes {
 enum DeltaEncoding {
     static let widthMax = 8
 
-    /// Whether delta encoding is worthwhile: the deltas need under half of the bits in which the values differ from the
-    /// first.
+    /// Whether the deltas need under half of the bits in which the values differ from the first.
     static func isWorthwhile(_ values: UnsafeBufferPointer<UInt8>, _ width: Int, isBigEndian: Bool) -> Bool {
         guard width > 0, width <= widthMax, let base = values.baseAddress, values.count > width else { return false }
         let first = load(base, width, isBigEndian)
@@ -136,8 +135,7 @@ enum DeltaEncoding {
     static func unzigzag(_ zigzag: UInt64) -> UInt64 { (zigzag >> 1) ^ (0 &- (zigzag & 1)) }
 }
 
-/// Dictionary encoding for a variable-length column with few distinct values (states, cities): each value once, and one
-/// index byte per row.
+/// A variable-length column with few distinct values (states, cities): each value once, and one index byte per row.
 struct ValueDictionary {
     static let entriesMax = 256
     /// The minimum average number of occurrences per value for a dictionary to be used.

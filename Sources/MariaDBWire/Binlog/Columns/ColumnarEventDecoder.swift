@@ -1,6 +1,6 @@
 import NIOCore
 
-/// Restores the binlog events that an ``ColumnarEventEncoder`` encoded. It is safe on arbitrary input.
+/// Restores the binlog events that a ``ColumnarEventEncoder`` encoded. It is safe on arbitrary input.
 public final class ColumnarEventDecoder {
     private var end: UInt32 = 0
     /// The column streams, without their directory.
@@ -171,9 +171,7 @@ struct DecodedEventWriter {
         return UnsafeMutableRawBufferPointer(rebasing: output[position..<contentEnd])
     }
 
-    /// Appends the current event's checksum.
-    ///
-    /// - Precondition: The event's body is complete.
+    /// Appends the checksum of the current event, whose body must be complete.
     mutating func close() {
         precondition(position == contentEnd, "an event of \(contentEnd - start) bytes ends after \(position - start)")
         write(EventChecksum.of(UnsafeRawBufferPointer(output)[start..<position]))

@@ -30,9 +30,7 @@ final class ColumnarTableDecoder {
         }
     }
 
-    /// Fills `rows` with the table's next rows.
-    ///
-    /// - Returns: False unless complete rows fill the buffer exactly.
+    /// Fills `rows` with the table's next rows. Returns false unless complete rows fill it exactly.
     func fill(
         _ rows: UnsafeMutableRawBufferPointer, _ images: RowsEventHeader, _ wanted: [RowImageKind],
         _ streams: UnsafeRawBufferPointer
@@ -72,9 +70,7 @@ final class RowImageDecoder {
         columns.deallocate()
     }
 
-    /// Writes the next row image to `target`.
-    ///
-    /// - Returns: Its length; nil if none is left, or it does not fit.
+    /// Writes the next row image to `target`. Returns its length; nil if none is left, or it does not fit.
     @inline(__always)
     func next(
         _ present: [Int], _ bytes: UnsafePointer<UInt8>, to target: UnsafeMutablePointer<UInt8>, room: Int
@@ -134,10 +130,8 @@ struct ColumnDecoder {
         return true
     }
 
-    /// Writes the column's next value to `target`, in row image format.
-    ///
-    /// - Parameter room: The capacity of `target` in bytes.
-    /// - Returns: The bytes written; nil if no value is left, or it does not fit.
+    /// Writes the column's next value, in row image format, to `target`, which holds `room` bytes. Returns the bytes
+    /// written; nil if no value is left, or it does not fit.
     @inline(__always)
     mutating func next(
         _ bytes: UnsafePointer<UInt8>, to target: UnsafeMutablePointer<UInt8>, room: Int

@@ -10,9 +10,7 @@ final class ColumnarTableEncoder {
 
     deinit { for section in sections { section?.free() } }
 
-    /// Appends the values of complete rows to their columns.
-    ///
-    /// - Precondition: ``RowsEventHeader/rowCount(in:_:)`` has validated the rows.
+    /// Appends complete rows to their columns. ``RowsEventHeader/rowCount(in:_:)`` must have validated them.
     func add(_ rows: UnsafeRawBufferPointer, _ images: RowsEventHeader, _ wanted: [RowImageKind]) {
         guard let base = rows.baseAddress?.assumingMemoryBound(to: UInt8.self) else { return }
         var at = 0

@@ -1,8 +1,7 @@
 import ClusterCore
 import NIOCore
 
-/// The event that starts a transaction (type 162). Its post-header is sequence u64, domain u32, flags u8; more may
-/// follow.
+/// Starts a transaction (type 162). Its post-header is sequence u64, domain u32, flags u8; more may follow.
 public struct GTIDEvent: Hashable, Sendable {
     public struct Flags: OptionSet, Hashable, Sendable {
         public let rawValue: UInt8

@@ -42,8 +42,7 @@ struct QueryEvent {
         textBytes = body.readableBytesView.dropLast(BinlogEventHeader.checksumBytes)
     }
 
-    /// Extracts `sql_mode` from the status variables, which start with Q_FLAGS2 (code 0, four bytes) and Q_SQL_MODE
-    /// (code 1, eight).
+    /// The status variables start with Q_FLAGS2 (code 0, four bytes) and Q_SQL_MODE (code 1, eight).
     private static func sqlMode(in status: ByteBuffer) -> UInt64 {
         var status = status
         var code = status.readInteger(as: UInt8.self)

@@ -17,7 +17,6 @@ public enum LoggedValue: Hashable, Sendable {
     case bytes([UInt8])
 }
 
-/// A column as a TABLE_MAP event describes it.
 public struct LoggedColumn: Hashable, Sendable {
     public enum Kind: Hashable, Sendable {
         case integer, float, double, decimal, bit, year, date, time, datetime, timestamp, enumeration, set, string
@@ -106,8 +105,7 @@ public struct LoggedColumn: Hashable, Sendable {
         return (isNegative ? "-" : "") + (whole.isEmpty ? "0" : String(whole)) + (scale > 0 ? "." + fraction : "")
     }
 
-    /// Decodes a TIME2, a signed number with an offset: hours (10 bits), minutes (6), seconds (6), then fractional
-    /// seconds.
+    /// Decodes a TIME2, a signed number with an offset: hours (10 bits), minutes (6), seconds (6), fraction.
     private func time(_ bytes: [UInt8]) -> String {
         let fractionBits = 8 * (bytes.count - 3)
         let signed = Int64(Self.bigEndian(bytes)) - (0x80_0000 << fractionBits)
@@ -116,8 +114,7 @@ public struct LoggedColumn: Hashable, Sendable {
             + fraction(signed.magnitude - whole << fractionBits)
     }
 
-    /// Decodes a DATETIME2: a sign bit, year * 13 + month (17 bits), day (5), hour (5), minute (6), second (6), then
-    /// fractional seconds.
+    /// Decodes a DATETIME2: sign bit, year * 13 + month (17 bits), day (5), hour (5), minute (6), second (6), fraction.
     private func datetime(_ bytes: [UInt8]) -> String {
         let whole = Self.bigEndian(bytes.prefix(5))
         let months = whole >> 22 & 0x1FFFF

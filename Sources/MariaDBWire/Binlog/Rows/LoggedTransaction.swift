@@ -87,7 +87,6 @@ public struct LoggedTransaction: Sendable {
     }
 }
 
-/// Why binlog events cannot be decoded.
 public struct BinlogDecodingError: Error, Hashable, CustomStringConvertible {
     public let description: String
 
